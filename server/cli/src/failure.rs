@@ -180,12 +180,7 @@ fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
 
 /// How the earlier run of a job has ended: `that run failed with exit code 3, 2h ago`.
 fn end_of_run(run: &Run<'_>) -> Option<String> {
-    let how = match (run.outcome, run.exit_code) {
-        (Some(outcome), Some(code @ 1..)) => format!("{outcome} with exit code {code}"),
-        (Some(outcome), _) => outcome.to_string(),
-        (None, _) => format!("ended without an outcome ({})", run.how?),
-    };
-    Some(format!("that run {how}, {}", when::ago(run.ended_at?)))
+    Some(format!("that run {}, {}", run.result(), when::ago(run.ended_at?)))
 }
 
 impl From<Error> for Failure {

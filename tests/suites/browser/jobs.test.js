@@ -23,7 +23,7 @@ test("the overview leads to a failed job, its run's grant and its lock", async (
 
   await page.goto(node.ui());
   await enter(page.locator("#health").getByRole("link", { name: "Job", exact: true }));
-  assert.match(await page.innerText("#trouble"), /app-2 .* failed with exit code 3/);
+  assert.match(await page.innerText("#trouble"), /failed with exit code 3\. app-2 began it/);
   assert.match(await page.innerText(`#run-${token}`), /Tuesday.*Failed\s+Exit code 3/s);
   await click(page.locator(".runs a.bad rect"));
   await shows(page, `Token ${token} is no longer valid`);
@@ -33,7 +33,7 @@ test("the overview leads to a failed job, its run's grant and its lock", async (
   await shows(page, "its job has already run");
   assert.match(await page.innerText("#refusals"), /Already ran.*app-3/s);
   const file = await (await fetch(node.ui("history.csv", { resource }))).text();
-  assert.match(file, /,outcome,exit_code\r\n.*,"failed","3"\r\n.*,"succeeded",""\r\n$/);
+  assert.match(file, /,outcome,exit_code,.*\r\n.*,"failed","3",.*\r\n.*,"succeeded","",.*\r\n$/);
 });
 
 test("the list has troubled jobs first, and filters and pages them", async (t) => {

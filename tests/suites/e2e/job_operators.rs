@@ -68,6 +68,8 @@ fn troubled_jobs_are_listed_first_and_each_end_of_a_run_looks_different() {
     assert_eq!(listed(&["--limit", "1", "--all"]), all);
     assert_eq!(listed(&["--prefix", "a/"]), all[2..]);
     assert_eq!(listed(&["--state", "failed"]), all[1..2]);
+    let running = expect_ok(&server, &["jobs", "--state", "running"]);
+    assert!(!running.contains(" - "), "a live run has its time so far: {running}");
     assert_eq!(document(&server, &["jobs"]), client.get("/v1/jobs").ok());
     expect_exit(&server, &["jobs", "--state", "late"], 64);
 
@@ -77,11 +79,11 @@ fn troubled_jobs_are_listed_first_and_each_end_of_a_run_looks_different() {
     assert_eq!(
         Vec::from_iter(runs.filter_map(|row| row.rsplit("  ").next())),
         [
-            "running",
-            "released without an outcome",
-            "lost (forced)",
+            "is still running",
+            "was released without an outcome",
+            "was lost (forced)",
             "failed with exit code 3",
-            "succeeded with exit code 0"
+            "succeeded"
         ]
     );
     expect_exit(&server, &["jobs", "a/"], 1);
@@ -108,7 +110,8 @@ fn a_job_is_forgotten_between_its_runs_whatever_its_name() {
     for name in ["forget", "help"] {
         let token = client.acquire(&run_of(name, json!({"period": "today"}))).token();
         assert!(expect_ok(&server, &["jobs", "--", name]).starts_with(&format!("{name}: running")));
-        expect_exit(&server, &["jobs", "forget", name], 75);
+        let said = expect_exit(&server, &["jobs", "forget", name], 75);
+        assert!(said.contains("the job is running") && said.contains("held by cron"), "{said}");
         client.let_go(name, token);
         expect_exit(&server, &["jobs", "forget"], 64);
         expect_exit(&server, &["jobs", "--prefix", "other/", "forget", name], 64);
@@ -158,7 +161,8 @@ fn a_troubled_job_is_reported_until_it_succeeds_or_is_forgotten() {
         json!([["job_overdue", "hung"], ["job_overdue", "removed"], ["job_failed", "broken"]])
     );
     let said = expect_ok(&server, &["attention"]);
-    for end in ["and still holds the lock", "and succeeded", "and failed with exit code 3"] {
+    for end in ["is still running", "succeeded", "failed with exit code 3", "`leasehold jobs hung`"]
+    {
         assert!(said.contains(end), "{said}");
     }
 
@@ -188,14 +192,15 @@ fn a_flood_of_troubled_jobs_is_bounded_and_a_team_sees_only_its_own() {
     let credential = admin.post("/v1/credentials", &wanted).ok();
     let mut team = server.client().bearing(credential["secret"].as_str());
 
-    run(&mut team, "pay/broken", json!({}), 1);
+    run(&mut team, "pay/$broken", json!({}), 1);
     let hung = |n| with(run_of(&format!("other/{n}"), impatient()), json!({"op": "acquire"}));
     admin.batch(&Vec::from_iter((0..101).map(hung)));
     eventually("the overdue come first", || troubled(&mut admin, &[("state", "overdue")]) == 100);
     assert_eq!(troubled(&mut admin, &[]), 100);
     assert_eq!(concerns(&mut admin).as_array().map(Vec::len), Some(5));
 
-    assert_eq!(concerns(&mut team), json!([["job_failed", "pay/broken"]]));
+    assert_eq!(concerns(&mut team), json!([["job_failed", "pay/$broken"]]));
+    assert_eq!(team.get("/v1/attention").ok()["items"][0]["command"], "leasehold jobs NAME");
     team.get("/metrics").problem(403, "forbidden");
 }
 
@@ -217,9 +222,12 @@ fn losing_a_job_is_no_trouble_and_why_explains_it() {
     assert_eq!(client.get("/v1/health").ok()["most_refused"], json!([]));
 
     run(&mut client, "paced", json!({"at_least_ms": HOUR_MS}), 1);
+    let refusal = client.acquire(&run_of("paced", json!({}))).json();
+    let detail = refusal["detail"].as_str().expect("a text");
+    assert!(detail.contains("with an at-least time of 1h (until 2"), "{detail}");
     run(&mut client, "open", json!({}), 0);
     for (name, code, end) in [
-        ("daily", None, "Another run is refused for the period `today`"),
+        ("daily", None, "for the period `today`. A repeat is refused"),
         ("paced", Some("held"), "gets the lock only if it may wait"),
         ("open", None, "the lock is free"),
     ] {

@@ -32,7 +32,20 @@ pub(super) trait Grant {
 
 impl Grant for GrantRecord<'_> {
     fn outcome(&self) -> (&'static str, &'static str) {
-        outcome_of(self.how, self.outcome)
+        match self.how {
+            None => ("Held", "ok"),
+            Some(EndedHow::Released) => match self.outcome {
+                None => ("Released", "info"),
+                Some(WorkOutcome::Succeeded) => ("Succeeded", "ok"),
+                Some(WorkOutcome::Failed) => ("Failed", "bad"),
+            },
+            Some(EndedHow::Cancelled) => ("Cancelled", "info"),
+            Some(EndedHow::PassedOn) => ("Never claimed", "info"),
+            Some(EndedHow::Expired) => ("Expired", "warn"),
+            Some(EndedHow::Restored) => ("Ended by restore", "warn"),
+            Some(EndedHow::Forced) => ("Force-released", "bad"),
+            Some(EndedHow::Revoked) => ("Revoked", "bad"),
+        }
     }
 
     fn held_ms(&self, now: &Time) -> u64 {
@@ -107,29 +120,7 @@ pub(super) fn behind(grant: &GrantRecord<'_>, entries: &[JournalEntry]) -> Optio
     entries.iter().find(is_its_wait)?.behind.clone()
 }
 
-/// The label for the way in which a grant ended, and the tone of that label. `None` is a live
-/// grant. A release is labelled with the outcome of the work, if it gave one.
-pub(super) fn outcome_of(
-    how: Option<EndedHow>,
-    work: Option<WorkOutcome>,
-) -> (&'static str, &'static str) {
-    match how {
-        None => ("Held", "ok"),
-        Some(EndedHow::Released) => match work {
-            None => ("Released", "info"),
-            Some(WorkOutcome::Succeeded) => ("Succeeded", "ok"),
-            Some(WorkOutcome::Failed) => ("Failed", "bad"),
-        },
-        Some(EndedHow::Cancelled) => ("Cancelled", "info"),
-        Some(EndedHow::PassedOn) => ("Never claimed", "info"),
-        Some(EndedHow::Expired) => ("Expired", "warn"),
-        Some(EndedHow::Restored) => ("Ended by restore", "warn"),
-        Some(EndedHow::Forced) => ("Force-released", "bad"),
-        Some(EndedHow::Revoked) => ("Revoked", "bad"),
-    }
-}
-
-/// Writes a value as the API would, without quotes, for a CSV cell or a query. `None` becomes an
+/// Writes a value as the API would, without quotes, for an export or a query. `None` becomes an
 /// empty string.
 pub(super) fn cell(value: impl serde::Serialize) -> String {
     match serde_json::to_value(value).unwrap_or_default() {

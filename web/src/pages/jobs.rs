@@ -5,10 +5,9 @@
 //! runs, so the page needs no other call. A *tone* is the CSS class that gives a word its colour:
 //! `ok`, `info`, `warn`, `bad` or none.
 
-use super::grants::outcome_of;
 use super::prelude::*;
 use crate::text::shell_word;
-use api::{EndedHow, Job, JobState, Run, Time, WorkOutcome};
+use api::{Job, JobState, Run, RunState, Time};
 
 const FILTERS: &[&str] = &["prefix", "state"];
 /// The number of bars that fit into a strip: the 20 runs that a job remembers, and a live one.
@@ -16,8 +15,6 @@ const SLOTS: usize = 21;
 /// The heights of the shortest and the longest bar, in percent of a strip. Its lower part is for
 /// the signs.
 const HEIGHTS: (f64, f64) = (8.0, 64.0);
-/// A run is not said to hang before it has taken this much longer than twice the usual time.
-const HANG_MARGIN_MS: u64 = 1_000;
 
 #[derive(Template)]
 #[template(path = "jobs/list.html")]
@@ -40,16 +37,6 @@ impl OneJob<'_> {
         let separator = if self.resource.starts_with('-') { "-- " } else { "" };
         let (server, name) = (shell_word(&self.cx.origin()), shell_word(self.resource));
         format!("leasehold jobs forget --server {server} {separator}{name}")
-    }
-
-    fn may_forget(&self) -> bool {
-        let covers = |scope: &String| {
-            self.resource == scope || scope.ends_with('/') && self.resource.starts_with(scope)
-        };
-        self.cx.who.as_ref().is_ok_and(|who| {
-            who.role >= api::Role::Operator
-                && (who.scopes.is_empty() || who.scopes.iter().any(covers))
-        })
     }
 }
 
@@ -77,120 +64,50 @@ fn state_label(state: &JobState) -> (&'static str, &'static str) {
     }
 }
 
-/// What templates need to know about a run.
-pub(super) trait RunText {
-    /// The label for how the run ended, the tone of that label, and the sign below the run's bar.
-    fn ending(&self) -> (&'static str, &'static str, char);
-
-    fn took_ms(&self, now: &Time) -> u64;
-
-    /// The end of the run's at-least time, if that time is running now.
-    fn refuses_until(&self, now: &Time) -> Option<Time>;
-}
-
-impl RunText for Run<'_> {
-    fn ending(&self) -> (&'static str, &'static str, char) {
-        match (self.how, self.outcome) {
-            (None, _) => ("Running", "info", '›'),
-            (_, Some(WorkOutcome::Succeeded)) => ("Succeeded", "ok", '+'),
-            (_, Some(WorkOutcome::Failed)) => ("Failed", "bad", '×'),
-            (Some(EndedHow::Released), None) => ("No outcome", "", '•'),
-            (Some(_), None) => ("Lost", "warn", '?'),
-        }
-    }
-
-    fn took_ms(&self, now: &Time) -> u64 {
-        self.ended_at.unwrap_or(*now).0.saturating_sub(self.granted_at.0)
-    }
-
-    fn refuses_until(&self, now: &Time) -> Option<Time> {
-        let until = Time(self.granted_at.0.saturating_add(self.at_least_ms));
-        (self.granted_at.0.abs_diff(now.0) < self.at_least_ms).then_some(until)
+/// The label of a run's state, and its tone.
+fn run_label(run: &Run<'_>) -> (&'static str, &'static str) {
+    match run.state() {
+        RunState::Running => ("Running", "info"),
+        RunState::Succeeded => ("Succeeded", "ok"),
+        RunState::Failed => ("Failed", "bad"),
+        RunState::Lost => ("Lost", "warn"),
+        RunState::Unknown => ("No outcome", ""),
     }
 }
 
-fn has_succeeded(run: &Run<'_>) -> bool {
-    run.outcome == Some(WorkOutcome::Succeeded)
-}
-
-/// Whether the run's grant has ended without a release.
-fn is_lost(run: &Run<'_>) -> bool {
-    run.how.is_some_and(|how| how != EndedHow::Released)
-}
-
-/// Whether the run has failed or was lost.
-fn is_bad(run: &Run<'_>) -> bool {
-    is_lost(run) || run.outcome == Some(WorkOutcome::Failed)
-}
-
-/// Why a job is overdue or has failed. Each variant has the run that shows it.
+/// What the runs of an overdue or failed job show.
 enum Trouble<'a> {
     /// Every grant so far was withdrawn before the work began.
     NeverRan,
-    /// The live run takes far longer than is usual for the job.
-    Hangs {
-        run: &'a Run<'a>,
-        usual_ms: Option<u64>,
-    },
-    /// The live run follows a success, but began too late to end in time.
-    Late(&'a Run<'a>),
-    /// The last run succeeded, but took longer than the job's alert allows.
-    TooSlow(&'a Run<'a>),
-    /// The last run's at-least time lasts until this time, and so has outlasted the job's alert.
-    Refused(Time),
-    /// No run has begun since this one.
+    /// This run has not ended.
+    Running(&'a Run<'a>),
+    /// This run is the last that has ended, and it has not succeeded.
+    Unsuccessful(&'a Run<'a>),
+    /// No run has begun since this one, which has succeeded or has ended before the time that the
+    /// alert covers.
     NotStarted(&'a Run<'a>),
-    Lost(&'a Run<'a>),
-    /// This many runs in a row have failed or were lost, and the last of them has failed.
-    Fails {
-        run: &'a Run<'a>,
-        times: usize,
-    },
-    /// The last run was released without an outcome, which is no success.
-    NoOutcome(&'a Run<'a>),
 }
 
 impl<'a> Trouble<'a> {
     /// A job that runs again after a failure is still in trouble, as it is for its alert.
     fn of(job: &'a Job<'a>, now: &Time) -> Option<Self> {
-        let (live, ended) = match job.runs.as_slice() {
-            [live, ended @ ..] if live.how.is_none() => (Some(live), ended),
-            ended => (None, ended),
-        };
-        let of_bad_run = |run| match is_lost(run) {
-            true => Self::Lost(run),
-            false => Self::Fails { run, times: ended.iter().take_while(|it| is_bad(it)).count() },
-        };
         if job.state != JobState::Overdue {
-            return ended.first().filter(|run| is_bad(run)).map(of_bad_run);
+            let last = job.runs.iter().find(|run| run.state() != RunState::Running)?;
+            let is_bad = matches!(last.state(), RunState::Failed | RunState::Lost);
+            return is_bad.then_some(Self::Unsuccessful(last));
         }
-        // A run that failed may have hung too, so it counts only if none has succeeded.
-        let longest_ms = |counts: fn(&Run<'_>) -> bool| {
-            ended.iter().filter(|run| counts(run)).map(|run| run.took_ms(now)).max()
-        };
-        let usual_ms = longest_ms(has_succeeded).or_else(|| longest_ms(|_| true));
-        let alert_ms = job.alert_after_ms.unwrap_or(u64::MAX);
-        let hangs = |run: &Run<'_>| {
-            let limit_ms = usual_ms.unwrap_or(0).saturating_mul(2).saturating_add(HANG_MARGIN_MS);
-            run.took_ms(now) >= limit_ms.min(alert_ms)
-        };
-        // A failure from before the time that the alert covers does not explain the alert.
-        let is_old =
-            |run: &Run<'_>| run.ended_at.is_some_and(|end| now.0.saturating_sub(end.0) >= alert_ms);
-        Some(match (live, ended.first()) {
-            (Some(run), _) if hangs(run) => Self::Hangs { run, usual_ms },
-            (Some(run), last) if last.is_none_or(has_succeeded) => Self::Late(run),
-            (_, None) => Self::NeverRan,
-            (None, Some(run)) if has_succeeded(run) && run.took_ms(now) >= alert_ms => {
-                Self::TooSlow(run)
-            }
-            (None, Some(run)) if has_succeeded(run) || is_old(run) => {
-                run.refuses_until(now).map_or(Self::NotStarted(run), Self::Refused)
-            }
-            (_, Some(run)) if is_bad(run) => of_bad_run(run),
-            (_, Some(run)) => Self::NoOutcome(run),
-        })
+        let Some(run) = job.runs.first() else { return Some(Self::NeverRan) };
+        let Some(end) = run.ended_at else { return Some(Self::Running(run)) };
+        let is_old = job.alert_after_ms.is_some_and(|ms| now.0.saturating_sub(end.0) >= ms);
+        let has_succeeded = run.state() == RunState::Succeeded;
+        Some(if has_succeeded || is_old { Self::NotStarted(run) } else { Self::Unsuccessful(run) })
     }
+}
+
+/// How many of the last ended runs in a row have not succeeded.
+fn streak(job: &Job<'_>) -> usize {
+    let ended = job.runs.iter().map(Run::state).filter(|state| *state != RunState::Running);
+    ended.take_while(|state| *state != RunState::Succeeded).count()
 }
 
 /// One run in a *strip*, the picture of a job's last runs. The measures are in percent.
@@ -204,16 +121,11 @@ struct Bar<'a> {
 
 /// The bars of a job's strip. The newest is at the right, and the longest has the full height.
 fn bars<'a>(job: &'a Job<'a>, now: &Time) -> Vec<Bar<'a>> {
-    let longest_ms = job.runs.iter().map(|run| run.took_ms(now)).max().unwrap_or(0).max(1);
+    let longest_ms = job.runs.iter().map(|run| run.took_ms(*now)).max().unwrap_or(0).max(1);
     let bar = |(run, slot): (&'a Run<'a>, usize)| {
-        let height = (HEIGHTS.1 * run.took_ms(now) as f64 / longest_ms as f64).max(HEIGHTS.0);
+        let height = (HEIGHTS.1 * run.took_ms(*now) as f64 / longest_ms as f64).max(HEIGHTS.0);
         let (x, height) = (100.0 * (slot as f64 + 0.5) / SLOTS as f64, height.round());
         Bar { run, x, y: HEIGHTS.1 - height, height }
     };
     job.runs.iter().zip((0..SLOTS).rev()).map(bar).collect()
-}
-
-/// How the grant of a lost run has ended, as in "Force-released".
-fn loss(run: &Run<'_>) -> Option<&'static str> {
-    is_lost(run).then(|| outcome_of(run.how, None).0)
 }

@@ -6,7 +6,7 @@
 
 use super::entries::{EntryText, REFUSALS};
 use super::grants::{Grant, Grants};
-use super::jobs::{self, RunText};
+use super::jobs;
 use super::period::Period;
 use super::policies;
 use super::prelude::*;
@@ -78,7 +78,7 @@ impl Lock<'_> {
 
     /// The end of the at-least time of the job's last run, if that time is running now.
     fn refuses_until(&self) -> Option<api::Time> {
-        self.job.as_ref()?.runs.first()?.refuses_until(&self.cx.now)
+        self.job.as_ref()?.runs.first()?.refuses_until(self.cx.now)
     }
 
     /// Whether an application chooses its own leader with this lock.

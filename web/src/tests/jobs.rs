@@ -54,21 +54,16 @@ fn each_trouble_has_its_own_words_and_costs_one_call() {
     let (failed, lost) = (|began| run(began, 1, "failed"), |began| run(began, 1, "expired"));
     for (state, runs, words) in [
         ("overdue", vec![], "It has never run"),
-        ("overdue", vec![run(30, 0, "live"), good()], "seems to hang"),
-        ("overdue", vec![run(30, 0, "live"), run(80, 40, "forced"), good()], "seems to hang"),
-        ("overdue", vec![run(61, 0, "live")], "seems to hang"),
-        ("overdue", vec![run(1, 0, "live"), good()], "started late"),
+        ("overdue", vec![run(30, 0, "live"), good()], ">30 min</time>.</strong>"),
         ("overdue", vec![good()], "No machine has started it since"),
+        ("overdue", vec![run(90, 80, "succeeded")], "succeeded after 1 h 20 min"),
         ("overdue", vec![failed(70), good()], "No machine has started it since"),
-        ("overdue", vec![refusing(good(), 600)], "at-least time refuses"),
-        ("overdue", vec![run(90, 80, "succeeded")], "too slow"),
-        ("overdue", vec![failed(5), failed(70)], "It always fails"),
-        ("overdue", vec![run(1, 0, "live"), failed(5), failed(70)], "It always fails"),
-        ("overdue", vec![failed(5), lost(40), good(), failed(99)], "last 2 runs did not succeed"),
-        ("overdue", vec![run(80, 79, "forced"), good()], "was taken from it"),
-        ("overdue", vec![run(5, 1, "released"), good()], "reports no outcome"),
-        ("failed", vec![failed(5), good()], "failed with exit code 3 after 1 min"),
-        ("failed", vec![lost(5), good()], "stopped renewing"),
+        ("overdue", vec![failed(5), failed(70)], "Its last run failed with exit code 3"),
+        ("overdue", vec![run(1, 0, "live"), failed(5), failed(70)], "2 runs in a row have not"),
+        ("overdue", vec![failed(5), lost(40), good(), failed(99)], "2 runs in a row have not"),
+        ("overdue", vec![run(80, 79, "forced"), good()], "Its last run was lost (forced)"),
+        ("overdue", vec![run(5, 1, "released"), good()], "was released without an outcome"),
+        ("failed", vec![lost(5), good()], "Its last run was lost (expired)"),
         ("running", vec![run(1, 0, "live"), failed(5)], "Its last run failed"),
     ] {
         for page in ["jobs", "jobs?resource=a"] {
@@ -86,7 +81,7 @@ fn each_trouble_has_its_own_words_and_costs_one_call() {
 fn a_bar_shows_the_length_and_the_outcome_of_its_run() {
     let runs = [run(10, 2, "failed"), run(20, 4, "succeeded")];
     let html = visit(get("jobs"), with_job("failed", &runs)).body;
-    for (token, height, sign) in [(10, 32, '×'), (20, 64, '+')] {
+    for (token, height, sign) in [(10, 32, 'x'), (20, 64, '+')] {
         let (_, bar) = html.split_once(&format!("history?token={token}")).expect("its link");
         let (bar, _) = bar.split_once("</text>").expect("its sign");
         assert!(bar.contains(&format!("height=\"{height}%\"")) && bar.ends_with(sign), "{bar}");
@@ -104,22 +99,10 @@ fn a_lock_is_not_called_free_during_the_at_least_time_of_its_job() {
 }
 
 #[test]
-fn the_command_that_forgets_fits_the_name_and_the_visitor() {
+fn the_command_that_forgets_fits_the_name() {
     assert_eq!(shell_word("it's $a\u{202e}"), r"'it'\''s $a'$'\xe2\x80\xae'''");
-    for (role, scope, may) in
-        [("operator", "-a/", true), ("operator", "-a", false), ("client", "-a/", false)]
-    {
-        let who = json!({
-            "principal": "p", "role": role, "scopes": [scope], "read_scopes": ["-a/"],
-            "credential": "c", "auth": "required", "open": false,
-        });
-        let mut request = get(url("jobs", &[("resource", "-a/b c")]));
-        request.headers.push(("host".into(), "locks:80".into()));
-        let api = with_job("ok", &[]);
-        let page =
-            visit(request, |it| if it.path == "/v1/whoami" { answer(&who) } else { api(it) });
-        let html = unescape(&page.body);
-        assert!(html.contains("jobs forget --server http://locks:80 -- '-a/b c'<"), "{html}");
-        assert_eq!(html.contains("LEASEHOLD_CREDENTIAL"), may, "{role} {scope}");
-    }
+    let mut request = get(url("jobs", &[("resource", "-a/b c")]));
+    request.headers.push(("host".into(), "locks:80".into()));
+    let html = unescape(&visit(request, with_job("ok", &[])).body);
+    assert!(html.contains("jobs forget --server http://locks:80 -- '-a/b c'<"), "{html}");
 }

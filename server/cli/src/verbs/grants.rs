@@ -102,7 +102,7 @@ fn state(grant: &GrantRecord<'_>) -> String {
     let how = grant.how.map_or_else(|| "ended".to_owned(), how);
     let after = grant.ended_at.map(|ended| ended.0.saturating_sub(grant.granted_at.0));
     let after = after.map(|after| format!(" after {}", human(after)));
-    let outcome = super::jobs::outcome(grant.outcome, grant.exit_code).map(|it| format!(", {it}"));
+    let outcome = grant.outcome.map(|it| format!(", {}", it.describe(grant.exit_code)));
     how + &after.unwrap_or_default() + &outcome.unwrap_or_default()
 }
 

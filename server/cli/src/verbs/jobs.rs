@@ -7,7 +7,7 @@ use crate::failure::Failure;
 use crate::service::Service;
 use crate::table::Table;
 use crate::{args, pages, when};
-use leasehold_wire::api::{EndedHow, Job, JobState, Page, Run, WorkOutcome};
+use leasehold_wire::api::{Job, JobState, Page, Run};
 
 const AFTER: &str = "\
 Overdue and failed jobs come first. RUNS has a sign for each of the last runs, with the newest on
@@ -99,10 +99,10 @@ fn table(jobs: &[Job<'static>]) -> Table {
         .column("JOB", |(job, _)| &job.resource)
         .column("STATE", |(job, _)| job.state)
         .optional("LAST RUN", |(_, last)| Some(when::ago(last?.granted_at)))
-        .optional("TOOK", |(_, last)| took(last?))
+        .optional("TOOK", |(_, last)| Some(human(last?.took_ms(when::now()))))
         .optional("BY", |(_, last)| Some(&last?.client_id))
         .optional("LAST SUCCESS", |(job, _)| job.last_success_at.map(when::ago))
-        .column("RUNS", |(job, _)| String::from_iter(job.runs.iter().rev().map(sign)))
+        .column("RUNS", |(job, _)| String::from_iter(job.runs.iter().rev().map(Run::sign)))
         .table()
 }
 
@@ -116,12 +116,12 @@ fn render(job: &Job<'_>) -> String {
     let runs = Table::of(&job.runs)
         .column("TOKEN", |run| run.token)
         .column("BEGAN", |run| when::both(run.granted_at))
-        .optional("TOOK", took)
+        .column("TOOK", |run| human(run.took_ms(when::now())))
         .column("BY", |run| &run.client_id)
         .optional("PERIOD", |run| run.period.as_deref())
         .optional("DUE", |run| run.due_at)
         .optional("AT LEAST", |run| (run.at_least_ms > 0).then(|| human(run.at_least_ms)))
-        .column("RESULT", result)
+        .column("RESULT", Run::result)
         .table();
     format!(
         "{}: {}\nLast success: {success}\nLast failure: {failure}\nAlert: {alert}\n\n{}",
@@ -129,32 +129,4 @@ fn render(job: &Job<'_>) -> String {
         job.state,
         runs.text_or("It has no runs.")
     )
-}
-
-fn took(run: &Run<'_>) -> Option<String> {
-    Some(human(run.ended_at?.0.saturating_sub(run.granted_at.0)))
-}
-
-fn sign(run: &Run<'_>) -> char {
-    match (run.how, run.outcome) {
-        (None, _) => '>',
-        (_, Some(WorkOutcome::Succeeded)) => '+',
-        (_, Some(WorkOutcome::Failed)) => 'x',
-        (Some(EndedHow::Released), None) => '.',
-        (Some(_), None) => '?',
-    }
-}
-
-fn result(run: &Run<'_>) -> String {
-    outcome(run.outcome, run.exit_code).unwrap_or_else(|| match run.how {
-        None => "running".to_owned(),
-        Some(EndedHow::Released) => "released without an outcome".to_owned(),
-        Some(how) => format!("lost ({how})"),
-    })
-}
-
-/// What a release has said about the work, such as `failed with exit code 3`.
-pub(super) fn outcome(outcome: Option<WorkOutcome>, exit_code: Option<u8>) -> Option<String> {
-    let code = exit_code.map(|code| format!(" with exit code {code}"));
-    Some(format!("{}{}", outcome?, code.unwrap_or_default()))
 }

@@ -102,7 +102,7 @@ fn sentence(event: &Event<'_>) -> String {
     parts.extend(
         named.filter_map(|(name, text)| Some(format!("{name} {}", escape(text.as_ref()?)))),
     );
-    parts.extend(super::jobs::outcome(event.outcome, event.exit_code));
+    parts.extend(event.outcome.map(|outcome| outcome.describe(event.exit_code)));
     parts.extend(event.mode.map(|mode| crate::holder::mode(mode).to_owned()));
     parts.extend(event.ttl_ms.map(|ms| format!("ttl {}", crate::duration::human(ms))));
     parts.extend(event.priority.map(|priority| format!("priority {priority}")));

@@ -4,20 +4,14 @@ use crate::to_wire;
 use leasehold_core::ResourceName;
 use leasehold_core::job::Run;
 use leasehold_node::JobsFull;
-use leasehold_wire::api::{Code, Problem, Time};
+use leasehold_wire::api::{Code, Problem};
 
 /// It has the fields of any `held`, so that a program that knows no jobs skips its work.
 pub(super) fn already_ran(resource: &ResourceName, run: &Run) -> Problem<'static> {
-    let period = run.period.as_ref().map(|period| format!(" for the period `{period}`"));
-    let detail = format!(
-        "the job `{resource}` has already run: {} began it at {}{}",
-        run.client,
-        Time(run.granted_at_ms),
-        period.unwrap_or_default(),
-    );
+    let run = to_wire::job::run(run);
     let mut problem = super::held(&[], 0, 0).with_reason(Problem::ALREADY_RAN);
-    problem.detail = detail.into();
-    problem.run = Some(Box::new(to_wire::job::run(run)));
+    problem.detail = format!("the job `{resource}` has already run: {}", run.beginning()).into();
+    problem.run = Some(Box::new(run));
     problem
 }
 

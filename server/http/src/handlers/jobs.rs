@@ -6,10 +6,10 @@ use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
 use crate::request::query::bad_cursor;
-use leasehold_convert::{from_wire, to_wire};
+use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::ResourceName;
 use leasehold_core::job::{JobFilter, JobState};
-use leasehold_wire::api::{self, Invalid};
+use leasehold_wire::api::{self, Code, Invalid};
 
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
@@ -56,9 +56,18 @@ pub(crate) async fn forget(app: &App, request: &Request<'_>) -> Answered {
     request.caller.may_change(resource.as_str())?;
     let operator = request.caller.operator(from_wire::reason_or_none(query.text("reason"))?);
     let change = app.node.forget_job(request.call, operator, resource.clone());
-    let done = app.teams.audited(&request.caller, change).await?;
+    let done = app.teams.audited(&request.caller, change).await.map_err(explain_held)?;
     let shape = api::JobForgotten { resource: resource.as_str().into(), forgotten: true };
     Ok(Answer::json(&shape).at(done.revision).no_store())
+}
+
+/// The lock's holder alone would not tell the operator why the job was not forgotten.
+fn explain_held(mut error: ApiError) -> ApiError {
+    if error.problem.code == Code::Held {
+        let why = "the job is running, so it was not forgotten: try again when the run has ended";
+        error.problem.detail = format!("{why}; {}", error.problem.detail).into();
+    }
+    error
 }
 
 fn word(state: JobState) -> &'static str {

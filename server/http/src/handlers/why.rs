@@ -11,10 +11,9 @@ use crate::request::Request;
 use leasehold_convert::{from_wire, to_wire};
 use leasehold_core::client_position::{ClientPosition, Subject, Usage};
 use leasehold_core::command::Mode;
-use leasehold_core::job::Run;
 use leasehold_core::outcome::{Bound, Grant, Refusal};
 use leasehold_node::WhyStatus;
-use leasehold_wire::api::{self, Code, Invalid, Time, WhyState};
+use leasehold_wire::api::{self, Code, Invalid, Run, RunState, Time, WhyState};
 
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
@@ -74,7 +73,7 @@ fn shape(status: &WhyStatus) -> api::Why<'_> {
     shape.predicted_wait_ms = status.prediction.map(|it| it.wait.as_millis() as u64);
     shape.semaphore =
         to_wire::semaphore(client_position.permits, &status.holders, client_position.holders_total);
-    shape.run = refusing_run(status).map(to_wire::job::run);
+    shape.run = refusing_run(status);
     shape
 }
 
@@ -121,15 +120,10 @@ fn job_refuses_tries(status: &WhyStatus) -> bool {
 }
 
 /// The newest run of a free lock's job, if its period or its at-least time refuses other runs.
-fn refusing_run(status: &WhyStatus) -> Option<&Run> {
+fn refusing_run(status: &WhyStatus) -> Option<Run<'static>> {
     let run = status.job.as_ref()?.runs.last().filter(|_| state(status) == WhyState::Free)?;
-    (run.period.is_some() || at_least_until(run, status).is_some()).then_some(run)
-}
-
-/// The end of a run's at-least time, unless that time is over.
-fn at_least_until(run: &Run, status: &WhyStatus) -> Option<Time> {
-    let lasts = run.granted_at_ms.abs_diff(status.date_ms) < run.at_least_ms;
-    lasts.then(|| Time(run.granted_at_ms.saturating_add(run.at_least_ms)))
+    let run = to_wire::job::run(run);
+    (run.period.is_some() || run.refuses_until(Time(status.date_ms)).is_some()).then_some(run)
 }
 
 fn usage(usage: &Usage) -> api::Usage<'static> {
@@ -186,7 +180,7 @@ fn explanation(status: &WhyStatus) -> String {
         }
     };
     if let Some(run) = refusing_run(status) {
-        text.push_str(&describe_run(run, status));
+        text.push_str(&describe_run(&run, status));
     }
     if let Some(prediction) = status.prediction {
         let (hold, wait) = (prediction.hold.as_secs_f64(), prediction.wait.as_secs_f64());
@@ -269,16 +263,10 @@ fn describe_holders(status: &WhyStatus) -> String {
 }
 
 /// Continues the sentence "the lock is free" with the requests that `run` refuses all the same.
-fn describe_run(run: &Run, status: &WhyStatus) -> String {
-    let period = run.period.as_ref().map(|period| format!("for the period `{period}`"));
-    let until = at_least_until(run, status).map(|time| format!("before {time}"));
-    let mut text = format!(
-        ", but its job has already run: client {} began it at {}. Another run is refused {}",
-        run.client,
-        Time(run.granted_at_ms),
-        Vec::from_iter(period.into_iter().chain(until)).join(", and "),
-    );
-    if !run.is_good() {
+fn describe_run(run: &Run<'_>, status: &WhyStatus) -> String {
+    let mut text =
+        format!(", but its job has already run: {}. A repeat is refused", run.beginning());
+    if run.state() != RunState::Succeeded {
         text.push_str(", unless it has `until_success`");
     }
     if job_refuses_tries(status) {

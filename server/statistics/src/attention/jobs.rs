@@ -5,6 +5,7 @@
 
 use super::concerns::roughly;
 use crate::health::shorten;
+use leasehold_convert::to_wire;
 use leasehold_core::job::{Job, JobState, JobView, Run};
 use leasehold_wire::api::{About, Concern, Severity};
 
@@ -19,8 +20,8 @@ pub(super) fn concerns(troubled: &[JobView], now_ms: u64) -> Vec<Concern<'static
             _ => failed(job, now_ms)?,
         };
         let about = About { resource: Some(job.resource.to_string()), ..About::default() };
-        // The command leaves out the job's name, which may not be safe to paste into a shell.
-        Some(concern.about(about).see("leasehold jobs"))
+        let command = format!("leasehold jobs {}", argument(job.resource.as_str()));
+        Some(concern.about(about).see(command))
     };
     let by_state = troubled.chunk_by(|one, next| one.state == next.state);
     by_state.flat_map(|jobs| shorten(jobs.iter().filter_map(concern).collect())).collect()
@@ -49,16 +50,14 @@ fn failed(job: &Job, now_ms: u64) -> Option<Concern<'static>> {
 
 /// A sentence that says who began a run, when, and how it has ended.
 fn story(run: &Run, now_ms: u64) -> String {
-    let end = match run.end.map(|end| end.outcome) {
-        None => "still holds the lock".to_owned(),
-        Some(None) if run.is_bad() => "lost the lock without releasing it".to_owned(),
-        Some(None) => "released the lock without an outcome".to_owned(),
-        Some(Some(_)) if run.is_good() => "succeeded".to_owned(),
-        Some(Some(outcome)) => match outcome.exit_code {
-            Some(code) => format!("failed with exit code {code}"),
-            None => "failed".to_owned(),
-        },
-    };
     let ago = roughly(now_ms.saturating_sub(run.granted_at_ms));
-    format!("The client `{}` began the last run {ago} ago, and {end}", run.client)
+    let result = to_wire::job::run(run).result();
+    format!("Its last run, which `{}` began {ago} ago, {result}", run.client)
+}
+
+/// The job's name as an argument of `leasehold jobs`, or a placeholder if a shell or that command
+/// would read it as something else.
+fn argument(name: &str) -> &str {
+    let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:".contains(c));
+    if is_plain && !name.starts_with('-') && name != "forget" { name } else { "NAME" }
 }

@@ -6,6 +6,7 @@ use crate::api::parse::{Field, Kind, given, text};
 use crate::api::release::WorkOutcome;
 use crate::api::schema;
 use crate::api::time::Time;
+use jiff::SignedDuration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -123,6 +124,87 @@ pub struct Run<'a> {
     /// The exit code of the work. Absent unless the release gave one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<u8>,
+}
+
+/// The state of a run, which follows from its `how` and its `outcome`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RunState {
+    /// It holds the lock.
+    Running,
+    /// It was released as `succeeded`.
+    Succeeded,
+    /// It was released as `failed`.
+    Failed,
+    /// Its grant has ended without a release.
+    Lost,
+    /// It was released without an outcome.
+    Unknown,
+}
+
+impl Run<'_> {
+    /// The state of the run.
+    #[must_use]
+    pub fn state(&self) -> RunState {
+        match (self.how, self.outcome) {
+            (None, _) => RunState::Running,
+            (_, Some(WorkOutcome::Succeeded)) => RunState::Succeeded,
+            (_, Some(WorkOutcome::Failed)) => RunState::Failed,
+            (Some(EndedHow::Released), None) => RunState::Unknown,
+            (Some(_), None) => RunState::Lost,
+        }
+    }
+
+    /// The sign that stands for the run's state in a strip of runs.
+    #[must_use]
+    pub fn sign(&self) -> char {
+        match self.state() {
+            RunState::Running => '>',
+            RunState::Succeeded => '+',
+            RunState::Failed => 'x',
+            RunState::Lost => '?',
+            RunState::Unknown => '.',
+        }
+    }
+
+    /// Continues the sentence "the run", as in `failed with exit code 3`.
+    #[must_use]
+    pub fn result(&self) -> String {
+        match (self.how, self.outcome) {
+            (None, _) => "is still running".to_owned(),
+            (_, Some(outcome)) => outcome.describe(self.exit_code),
+            (Some(EndedHow::Released), None) => "was released without an outcome".to_owned(),
+            (Some(how), None) => format!("was lost ({how})"),
+        }
+    }
+
+    /// A clause that says who began the run and when, with its period and its at-least time.
+    #[must_use]
+    pub fn beginning(&self) -> String {
+        let mut text = format!("{} began it at {}", self.client_id, self.granted_at);
+        text.extend(self.period.as_ref().map(|period| format!(" for the period `{period}`")));
+        if self.at_least_ms > 0 {
+            let length = SignedDuration::from_millis(self.at_least_ms.cast_signed());
+            text +=
+                &format!(", with an at-least time of {length:#} (until {})", self.at_least_end());
+        }
+        text
+    }
+
+    /// How long the run took, or has taken until `now`.
+    #[must_use]
+    pub fn took_ms(&self, now: Time) -> u64 {
+        self.ended_at.unwrap_or(now).0.saturating_sub(self.granted_at.0)
+    }
+
+    /// The end of the run's at-least time, if that time is running at `now`.
+    #[must_use]
+    pub fn refuses_until(&self, now: Time) -> Option<Time> {
+        (self.granted_at.0.abs_diff(now.0) < self.at_least_ms).then(|| self.at_least_end())
+    }
+
+    fn at_least_end(&self) -> Time {
+        Time(self.granted_at.0.saturating_add(self.at_least_ms))
+    }
 }
 
 /// The confirmation that a job is forgotten.

@@ -49,6 +49,17 @@ words! {
     }
 }
 
+impl WorkOutcome {
+    /// The outcome with its exit code, as in `failed with exit code 3`. The code 0 is left out.
+    #[must_use]
+    pub fn describe(self, exit_code: Option<u8>) -> String {
+        match exit_code {
+            Some(code @ 1..) => format!("{self} with exit code {code}"),
+            _ => self.to_string(),
+        }
+    }
+}
+
 impl<'a> Release<'a> {
     /// The header that stands for `outcome`. A node of release 0.8.0 refuses that field, but ignores
     /// the header.
