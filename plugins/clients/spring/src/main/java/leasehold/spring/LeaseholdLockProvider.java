@@ -30,20 +30,9 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
   /** The longest TTL that the service accepts by default. */
   private static final Duration TTL_MAX = Duration.ofHours(24);
 
-  /**
-   * The suffix of the marker: a shared lock that the starter of 0.8.0 holds for what is left of
-   * {@code lockAtLeastFor} after a job. It takes the marker before it releases the job's lock.
-   */
-  private static final String OLD_MARKER = "#at-least";
-
-  /**
-   * The probe of the marker is no job, so under its domain's hold target it could be shed along
-   * with slow request handlers. With a target of its own, it is judged apart from them.
-   */
-  private static final Duration PROBE_HOLD_TARGET = Duration.ofHours(1);
-
   private final Client client;
   private final String prefix;
+  private final OldMarkers oldMarkers;
   private final Jobs jobs;
 
   /**
@@ -53,6 +42,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
   public LeaseholdLockProvider(Client client, String prefix) {
     this.client = Objects.requireNonNull(client, "client");
     this.prefix = Objects.requireNonNull(prefix, "prefix");
+    oldMarkers = new OldMarkers(client);
     jobs = Jobs.of(client);
     jobs.onNewProvider(prefix);
   }
@@ -70,7 +60,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     Outcome outcome = Outcome.FAILED;
     try {
       LockedCall.current().ifPresent(LockedCall::releaseEndedRun);
-      Optional<Run> run = begin(resource, configuration);
+      Optional<Run> run = begin(resource, configuration, startNanos);
       LockedCall.current().ifPresent(call -> run.ifPresent(call::offer));
       outcome = run.isPresent() ? Outcome.ACQUIRED : Outcome.SKIPPED;
       return run.map(begun -> new Handle(configuration, begun));
@@ -84,19 +74,17 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     }
   }
 
-  private Optional<Run> begin(String resource, LockConfiguration configuration)
+  private Optional<Run> begin(String resource, LockConfiguration configuration, long startNanos)
       throws InterruptedException {
-    if (resource.endsWith(OLD_MARKER)) {
-      throw new IllegalArgumentException(
-          "the lock name \"" + resource + "\" must not end in the reserved " + OLD_MARKER);
-    }
+    OldMarkers.refuseReservedName(resource);
+    Duration atLeast = configuration.getLockAtLeastFor();
     LockRequest request = client.lock(resource).ttl(ttlFor(configuration.getLockAtMostFor()));
     jobs.alerts().after(configuration.getName()).ifPresent(request::alertAfter);
-    Optional<JobRun> grant = request.tryBeginRun(configuration.getLockAtLeastFor());
+    Optional<JobRun> grant = request.tryBeginRun(atLeast);
     Optional<Run> run = Optional.empty();
     try {
-      if (grant.isPresent() && !hasOldMarker(resource)) {
-        // The probe can be slow, and the job's lock may have been lost meanwhile.
+      if (grant.isPresent() && !oldMarkers.mayHaveRun(resource, atLeast, startNanos)) {
+        // The probes can be slow, and the job's lock may have been lost meanwhile.
         grant.get().guard().check();
         run = Optional.of(new Run(jobs, grant.get(), configuration));
       }
@@ -106,16 +94,6 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
         grant.ifPresent(JobRun::withdraw);
       }
     }
-  }
-
-  /**
-   * Whether an instance with the starter of 0.8.0 has just run the job, of which the service has no
-   * record. The caller must hold the job's lock, or such a run could come between this probe and
-   * the grant. The probe is a plain try, which leaves no job behind.
-   */
-  private boolean hasOldMarker(String resource) throws InterruptedException {
-    LockRequest marker = client.lock(resource + OLD_MARKER).holdTarget(PROBE_HOLD_TARGET);
-    return !marker.runIfFree(Duration.ZERO, _ -> {});
   }
 
   /** {@code lockAtMostFor}, within the bounds for a TTL. Renewals keep the lock of a longer job. */

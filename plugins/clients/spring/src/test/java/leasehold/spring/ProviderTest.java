@@ -3,6 +3,7 @@ package leasehold.spring;
 import static java.time.Duration.ZERO;
 import static java.time.Duration.ofHours;
 import static java.time.Duration.ofMillis;
+import static java.time.Duration.ofNanos;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
@@ -10,6 +11,7 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import leasehold.DeniedException;
 import leasehold.FakeService;
 import leasehold.LockLostException;
 import net.javacrumbs.shedlock.core.LockConfiguration;
@@ -93,7 +95,15 @@ class ProviderTest {
   }
 
   @Test
+  void aDelayedTickRunsIfItMayNotProbeTheSecondMarker() {
+    fake.refuse("jobs/a#just-ran", new DeniedException("outside the scope"));
+    // Every request is late for so short a time.
+    lock("a", LONG, ofNanos(1)).unlock();
+  }
+
+  @Test
   void aJobCannotBeNamedLikeAMarker() {
+    assertThatThrownBy(() -> lock("a#just-ran", LONG, ZERO)).hasMessageContaining("reserved");
     assertThatThrownBy(() -> lock("a#at-least", LONG, ZERO)).hasMessageContaining("reserved");
   }
 }

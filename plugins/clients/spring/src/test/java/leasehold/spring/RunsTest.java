@@ -3,6 +3,7 @@ package leasehold.spring;
 import static java.time.Duration.ZERO;
 import static java.time.Duration.ofHours;
 import static java.time.Duration.ofMillis;
+import static java.time.Duration.ofNanos;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
@@ -240,6 +241,21 @@ class RunsTest {
     assertThat(node.jobs(prefix)).containsExactly(prefix + "a");
     // That starter asks with a plain try.
     assertThat(client.lock(prefix + "a").tryAcquire()).isEmpty();
+  }
+
+  @Test
+  void onlyADelayedTickIsSkippedSoonAfterTheStarterOf080HasRun() throws InterruptedException {
+    // Every request is late for so short a time.
+    Duration passed = ofNanos(1);
+    Guard marker = client.lock(prefix + "a#just-ran").shared().acquire();
+    assertThat(lock("a", LONG, passed)).isEmpty();
+    assertThat(node.jobs(prefix)).isEmpty();
+    marker.close();
+    lock("a", LONG, passed).orElseThrow().unlock();
+
+    client.lock(prefix + "b#just-ran").shared().acquire();
+    lock("b", LONG, ZERO).orElseThrow().unlock();
+    lock("b", LONG, LONG).orElseThrow().unlock();
   }
 
   @Test
