@@ -372,6 +372,10 @@ fn history_and_clients_and_reasons_are_reported() {
     expect_exit(&server, &["grants", "--token", &(second + 999).to_string()], 1);
     assert!(expect_ok(&server, &["grants", "--resource", "s"]).starts_with("No such grant"));
     assert!(expect_ok(&server, &["clients"]).contains("two"));
+    let below = client.acquire(&ask("pay/r", "one", 60_000)).token();
+    client.release("pay/r", below);
+    let found = &document(&server, &["grants", "--prefix", "pay/"])["items"];
+    assert_eq!((&found[0]["token"], found.get(1)), (&json!(below), None));
     let why = expect_ok(&server, &["why", "r", "--client-id", "three"]);
     assert!(why.contains("two"), "it names the holder: {why}");
     assert_eq!(document(&server, &["why", "r", "--client-id", "two"])["state"], "holds");

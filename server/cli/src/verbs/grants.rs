@@ -23,6 +23,9 @@ pub(crate) struct Args {
     /// Show only grants of this lock
     #[arg(long, value_name = "RESOURCE")]
     resource: Option<String>,
+    /// Show only grants of locks whose names start with this prefix
+    #[arg(long, value_name = "TEXT", conflicts_with = "token")]
+    prefix: Option<String>,
     /// Show only the grant with this fencing token
     #[arg(long, value_name = "TOKEN")]
     token: Option<u64>,
@@ -52,6 +55,7 @@ pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> 
     let [from, to] = super::instant::period(given.from.as_deref(), given.to.as_deref())?;
     let query = [
         ("resource", given.resource.as_deref()),
+        ("prefix", given.prefix.as_deref()),
         ("token", token.as_deref()),
         ("client_id", given.client_id.as_deref()),
         ("at", at.as_deref()),
