@@ -42,6 +42,7 @@ jobs:
           - postgres
           - stores
           - feed
+          - spreadsheets
           - bite
           - portable
           - rustdoc

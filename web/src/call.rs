@@ -275,21 +275,33 @@ impl<'a> Call<'a> {
     /// part of the list or a stale copy, which the caller would take for the whole and current
     /// list.
     pub(crate) async fn all<T: DeserializeOwned>(self, max: usize) -> Block<Vec<T>> {
+        self.all_within(max, usize::MAX).await
+    }
+
+    /// Like `all`, but also fails if the list has more than `bytes_max` bytes of JSON.
+    pub(crate) async fn all_within<T: DeserializeOwned>(
+        self,
+        max: usize,
+        bytes_max: usize,
+    ) -> Block<Vec<T>> {
         let mut call = self.query("limit", API_PAGE_SIZE_MAX);
-        let mut items = Vec::new();
+        let (mut items, mut bytes) = (Vec::new(), 0);
         for _ in 0..PAGES_MAX {
-            let page: Page<'_, T> = call.send_within(call.read_ms()).await?.parse()?;
+            let body = call.send_within(call.read_ms()).await?;
+            bytes += body.bytes.len();
+            let page: Page<'_, T> = body.parse()?;
             items.extend(page.items);
             match page.next_cursor {
-                _ if items.len() > max => break,
+                _ if items.len() > max || bytes > bytes_max => break,
                 Some(cursor) => call = call.query("cursor", cursor),
                 None => return Ok(items),
             }
         }
-        let detail = format!(
-            "The result has more rows than the limit of {}. Narrow the search.",
-            format::number(max as u64)
-        );
+        let limit = match bytes > bytes_max {
+            true => format!("{} MiB", bytes_max >> 20),
+            false => format!("{} rows", format::number(max as u64)),
+        };
+        let detail = format!("The result exceeds the limit of {limit}. Narrow the search.");
         Err(Failure { title: "Too many rows", ..Failure::new(422, Code::TooLarge, detail) })
     }
 }

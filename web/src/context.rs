@@ -1,8 +1,8 @@
 //! The context of one request for a page, which handlers and templates call `cx`.
 //!
 //! It holds what the browser sent, who the *visitor* (the person at the browser) is, and the state
-//! of the node. Its methods start calls of the API, build links, and make the reply: a page, a
-//! redirect or a CSV file.
+//! of the node. Its methods start calls of the API, build links, and make the reply: a page or a
+//! redirect.
 //!
 //! One handler serves both the GET and the POST of a form. It passes its action to
 //! `Context::run_if_posted`, and redirects if that succeeds. Otherwise it renders the form, which
@@ -12,6 +12,7 @@
 //! *scope* is the set of locks to which a credential is limited. A page's *period* is the time that
 //! it shows, given in the query as `window_ms`, or as `from` and `to`.
 
+use crate::assets;
 use crate::call::{Call, Client};
 use crate::failure::{Block, Failure};
 use crate::input::Input;
@@ -19,9 +20,7 @@ use crate::link::{Link, link};
 use crate::message::{Request, Response, find};
 use crate::notice::{self, Notice};
 use crate::zone::Zone;
-use crate::{assets, csv};
 use askama::Template;
-use leasehold_wire::api::retention::INCOMPLETE;
 use leasehold_wire::api::{Caller, Code, Stats, Time};
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -278,18 +277,5 @@ impl Context<'_> {
     /// `notice`.
     pub(crate) fn done(&self, to: Link, notice: Notice) -> Reply {
         Ok(Response::redirect(to.with(notice::KEY, notice.key())))
-    }
-
-    pub(crate) fn csv<const N: usize>(
-        &self,
-        head: [&str; N],
-        rows: impl IntoIterator<Item = [String; N]>,
-    ) -> Reply {
-        // The API warns if grants may be missing from the history. CSV has no place for that
-        // warning, so it goes into the file's name, which stays with the file.
-        let is_incomplete = self.client.warnings.borrow().iter().any(|it| it.contains(INCOMPLETE));
-        let prefix = if is_incomplete { "incomplete-" } else { "" };
-        Ok(Response::new(200, "text/csv; charset=utf-8", csv::write(head, rows))
-            .with("content-disposition", format!("attachment; filename=\"{prefix}{}\"", self.name)))
     }
 }

@@ -11,7 +11,7 @@
 //! | `context`, `input` | one request: what was typed, and how a handler replies |
 //! | `call`, `failure` | typed calls of the API, lists and errors |
 //! | `filters`, `format`, `text`, `chart`, `zone` | how values are shown |
-//! | `link`, `notice`, `csv`, `assets` | URLs, results of actions, exports, embedded files |
+//! | `link`, `notice`, `export`, `assets` | URLs, results of actions, exports, embedded files |
 //!
 //! Every page lies directly below `/ui/` and all links are relative, so the pages work below any
 //! path prefix of a proxy.
@@ -23,7 +23,7 @@ mod assets;
 mod call;
 mod chart;
 mod context;
-mod csv;
+mod export;
 mod failure;
 mod filters;
 mod format;

@@ -68,7 +68,7 @@ pub(crate) struct Teams {
     pages: TeamQuota,
     /// The dashboard's form submissions in progress.
     actions: TeamQuota,
-    /// The dashboard's CSV downloads in progress.
+    /// The dashboard's downloads in progress.
     exports: TeamQuota,
 }
 
@@ -245,7 +245,7 @@ impl Teams {
         }
         let quota = match request.head.uri.path().rsplit('.').next() {
             _ if !route.is_read() => &self.actions,
-            Some("csv") => &self.exports,
+            Some("csv" | "xlsx") => &self.exports,
             Some("css" | "js" | "svg" | "woff2") => return Ok(None),
             _ => &self.pages,
         };

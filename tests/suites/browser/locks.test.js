@@ -171,7 +171,7 @@ test("a period is read as people mean it, or its fault is named", async (t) => {
     await shows(page, words);
   }
   await page.goto(node.ui("history", cases[0][0]));
-  assert.equal(await page.getByLabel("Until").inputValue(), "2020-05-05 00:10:00.000 UTC");
+  assert.equal(await page.getByLabel("Until").inputValue(), "2020-05-05 00:10:59.999 UTC");
 });
 
 test("one field, with a key for it, finds a lock, a client and a token", async (t) => {
@@ -230,6 +230,13 @@ test("search and order survive paging and reach the export", async (t) => {
   const href = await page.getByRole("link", { name: "Export CSV" }).getAttribute("href");
   const file = await (await fetch(node.ui(String(href)))).text();
   assert.deepEqual(file.match(/^"[^"]*"/gm), ['"x/paged/a"', '"x/paged/c"', '"x/paged/b"']);
+});
+
+test("a list is downloaded as a workbook", async (t) => {
+  const page = await open(t, node.ui("history", { prefix: "x/" }));
+  const button = page.getByRole("link", { name: "Export spreadsheet" });
+  const [file] = await Promise.all([page.waitForEvent("download"), button.click()]);
+  assert.deepEqual([file.suggestedFilename(), new URL(file.url()).search], ["history.xlsx", "?prefix=x%2F"]);
 });
 
 test("a column head sorts the list, and keeps the search", async (t) => {

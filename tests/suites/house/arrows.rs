@@ -19,6 +19,7 @@ const KEPT: &[(&str, &[&str])] = &[
     ("actix-http", &["server/http"]),
     ("wasmtime", &["plugins/host"]),
     ("askama", &["web"]),
+    ("rust_xlsxwriter", &["web"]),
 ];
 
 fn arrows() -> Arrows {
@@ -101,8 +102,8 @@ fn the_pure_packages_depend_on_nothing_that_has_effects() {
         arrows["server/wire"].is_subset(&wire),
         "the wire needs serde, a search for bytes, a calendar, and what describes its shapes"
     );
-    // Of tokio it uses only `join!`.
-    let web = "askama bytes futures-util leasehold-builtin-policies leasehold-times leasehold-util leasehold-wire multer percent-encoding serde serde_json tokio";
+    // Of tokio it uses only `join!` and `spawn_blocking`.
+    let web = "askama bytes futures-util leasehold-builtin-policies leasehold-times leasehold-util leasehold-wire multer percent-encoding rust_xlsxwriter serde serde_json tokio";
     assert_eq!(arrows["web"], web.split(' ').map(str::to_owned).collect());
 }
 

@@ -5,7 +5,7 @@ SCHEDULED_PARTS=(long-tests long-node long-cluster long-fencing long-kills
     faults-killed faults-frozen faults-leader faults-network faults-other
     upgrade old-copies proof proof-controls chaos swarm
     long-openapi long-browser long-clients shedlock long-monitoring kubernetes systemd memory postgres stores
-    bite portable rustdoc advisories packages)
+    feed spreadsheets bite portable rustdoc advisories packages)
 # These assert speeds, so they need a quiet machine.
 MEASURING_PARTS=(comparisons distance benchmarks versus-release client-speed semaphores overload endurance brownout steady)
 FULL_PARTS=("${SCHEDULED_PARTS[@]}" "${MEASURING_PARTS[@]}")
@@ -146,6 +146,8 @@ benchmarks() {
     benchmark million "${binary[@]}" \
         --ready-within 7 --memory-below 1200 --slower-at-most 1.6 --reads-at-most 2
     suite lists "" python3 -B tests/benchmarks/lists.py --binary target/dist/leasehold --at-most 3
+    suite feed-speed Go python3 -B tests/benchmarks/feed.py --binary target/dist/leasehold \
+        --records-at-least 50000 --cycles-at-least 0.8 --delay-ms-at-most 5
     benchmark watchers "${binary[@]}" --at-least 0.8
     benchmark policies "${binary[@]}" --rounds 11 --seconds 2 --hostile-at-most 1.5 \
         --require built-in@64=0.83 --require rules@64=0.75 --require uploaded@64=0.78 \
@@ -287,6 +289,11 @@ run_full_part() {
         client-speed) suite "$1" "Node.js, Go, Java" client_speed ;;
         semaphores) suite "$1" "$(needs_of "$1")" semaphores ;;
         stores) suite "$1" "$(needs_of "$1")" tests/suites/stores/run ;;
+        feed) suite feed-recipes "Python, PostgreSQL, Prometheus, jq" tests/suites/feed/run ;;
+        spreadsheets)
+            PYTHONPATH=plugins/clients/conformance suite "$1" "Python, LibreOffice" \
+                python3 -B tests/suites/spreadsheets/run.py
+            ;;
         kubernetes) suite "$1" "Python tools, $PACKAGING_NEEDS, CAP_SYS_ADMIN" tests/suites/kubernetes/run ;;
         systemd) suite "$1" "$PACKAGING_NEEDS, nspawn, CAP_SYS_ADMIN" tests/suites/systemd/run ;;
         memory)

@@ -26,6 +26,7 @@ declare -A PACKAGES=(
     [MariaDB]=mariadb-server-core
     [Prometheus]=prometheus
     [Chromium]=chromium-headless-shell
+    [LibreOffice]="libreoffice-calc-nogui|libreoffice-calc"
     [JDBC]=libpostgresql-jdbc-java
     [Ruby]="ruby ruby-typhoeus"
     [PHP]="php-cli php-curl php-mbstring php-guzzlehttp-guzzle"
@@ -141,6 +142,7 @@ probe() {
         MariaDB) on_path mariadbd ;;
         Prometheus) on_path prometheus promtool ;;
         Chromium) [ -n "$(find_chromium)" ] ;;
+        LibreOffice) [ -f /usr/lib/libreoffice/program/libsclo.so ] && on_path soffice ;;
         JDBC) [ -f /usr/share/java/postgresql.jar ] ;;
         Ruby) ruby -e 'require "typhoeus"' ;;
         PHP) php -r 'require "GuzzleHttp/autoload.php"; curl_version(); mb_strlen("");' ;;

@@ -1,8 +1,8 @@
-//! The Audit page, which lists the actions of operators, and its export as CSV.
+//! The Audit page, which lists the actions of operators, and its export.
 
 use super::grants::cell;
 use super::prelude::*;
-use crate::csv::ROWS_MAX;
+use crate::export::{ROWS_MAX, download};
 use std::collections::HashSet;
 
 #[derive(Template)]
@@ -65,23 +65,28 @@ pub(super) fn result_label(result: &str) -> (&str, &'static str) {
 /// the address of the next.
 pub(super) async fn export(cx: &Context<'_>) -> Reply {
     const PAGE: usize = 1_000;
-    /// A record can contain the text of a policy's rule, and `ROWS_MAX` long rules would not fit
-    /// into a node's memory. So a file ends with the page at which its rules reach this size.
+    /// A record can contain a long rule or long settings, and `ROWS_MAX` of them would not fit into
+    /// a node's memory. So a file ends with the page at which those texts reach this size.
     const RULE_BYTES_MAX: usize = 2 << 20;
     let (mut records, mut cursor) = (Vec::new(), Some(cx.value("cursor").into()));
+    let mut bytes = 0;
     for _ in 0..ROWS_MAX / PAGE {
         let Some(from) = &cursor else { break };
         let call = cx.get("/v1/audit").query("limit", PAGE).query("cursor", from);
         let page: api::Page<'_, api::AuditRecord<'_>> = call.send().await?;
+        for record in &page.items {
+            bytes += record.rule.as_deref().map_or(0, str::len);
+            bytes += record.settings.as_ref().map_or(0, |settings| settings.to_string().len());
+        }
         records.extend(page.items);
         cursor = page.next_cursor;
-        let rules = records.iter().filter_map(|record| record.rule.as_deref());
-        if rules.map(str::len).sum::<usize>() >= RULE_BYTES_MAX {
+        if bytes >= RULE_BYTES_MAX {
             break;
         }
     }
+    let is_continued = cursor.is_some();
     let more = cursor.map(|cursor| {
-        let mut row = <[String; 9]>::default();
+        let mut row = <[String; 10]>::default();
         row[0] = format!("Continued in {}", cx.here().with("cursor", cursor));
         row
     });
@@ -96,20 +101,20 @@ pub(super) async fn export(cx: &Context<'_>) -> Reply {
             cell(record.principal),
             cell(record.source),
             cell(record.rule),
+            cell(record.settings.map(|settings| settings.to_string())),
         ]
     });
-    cx.csv(
-        [
-            "happened_at",
-            "action",
-            "target",
-            "token",
-            "result",
-            "reason",
-            "principal",
-            "source",
-            "rule",
-        ],
-        rows.chain(more),
-    )
+    let head = [
+        "happened_at",
+        "action",
+        "target",
+        "token",
+        "result",
+        "reason",
+        "principal",
+        "source",
+        "rule",
+        "settings",
+    ];
+    download(cx, head, rows.chain(more), is_continued).await
 }

@@ -1,5 +1,5 @@
-//! The History page, which searches all recorded grants, and its export as CSV. The fields of its
-//! form decide which question it answers:
+//! The History page, which searches all recorded grants, and its export. The fields of its form
+//! decide which question it answers:
 //!
 //! - With `token`: whose token is this, and was it valid at the time `at`, or is it valid now?
 //! - With `until` or `how` (the way in which a grant ended): which grants were held in the period
@@ -15,20 +15,17 @@
 //! its place, and still shows its other parts.
 
 use super::grants::{Grant, behind, cell};
-use super::instant::Fields;
+use super::instant::{Fields, span};
 use super::prelude::*;
 use crate::call::Call;
-use crate::csv::ROWS_MAX;
+use crate::export::{BYTES_MAX, ROWS_MAX, download};
 use crate::message::Response;
 use api::{EndedHow, GrantRecord, Page, Time};
+use std::collections::HashSet;
 
 /// The fields that select grants by the names of their locks and clients.
 const NAMES: &[&str] = &["resource", "prefix", "client_id"];
-const TIMES: Fields = Fields { start: "at", end: "until" };
-/// People mean a whole minute by `03:12`, and a whole second by `03:12:07`, and many grants begin
-/// or end within such a span. So a time without seconds stands for its whole minute, and a time
-/// without milliseconds for its whole second.
-const UNITS: [(u64, &str); 2] = [(60_000, "minute"), (1_000, "second")];
+const TIMES: Fields = Fields { start: "at", end: "until", has_whole_end: true };
 /// The grants that began this soon after an instant are listed too.
 const NEARBY_MS: u64 = 60_000;
 const NEARBY_READ: usize = 1_000;
@@ -106,8 +103,8 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
         (page.too_early, page.known) = (earlier, !any);
     }
     let Some(at) = at else { return cx.page(page) };
-    if cx.has_any(NAMES) || page.unit() == Some("minute") {
-        let minute = named.query("from", at).query("to", Time(at.0 + NEARBY_MS - 1));
+    if let Some(last) = page.nearby_end() {
+        let minute = named.query("from", at).query("to", last);
         let minute: Block<Page<'_, GrantRecord<'_>>> =
             minute.query("limit", NEARBY_READ).send().await;
         page.nearby = Some(minute.map(|mut minute| {
@@ -175,34 +172,37 @@ fn times(grant: &GrantRecord<'_>) -> impl Iterator<Item = (&'static str, Time)> 
 }
 
 impl History<'_> {
-    /// The link that lists all grants of the minute after `at`.
-    fn minute(&self) -> Link {
-        let end = self.at.map(|at| self.cx.zone.pinned(Time(at.0 + NEARBY_MS - 1)));
+    /// The last instant of the nearby grants, or `None` if the page lists none. A search without a
+    /// name may match very many grants, so it goes only to the end of the typed minute or second.
+    fn nearby_end(&self) -> Option<Time> {
+        match self.cx.has_any(NAMES) {
+            true => Some(Time(self.at?.0 + NEARBY_MS - 1)),
+            false => span(self.at?).map(|(last, _)| last),
+        }
+    }
+
+    /// The link that lists all nearby grants.
+    fn all_nearby(&self) -> Link {
+        let end = self.nearby_end().map(|last| self.cx.zone.pinned(last));
         self.cx.here().with("until", end.unwrap_or_default())
     }
 
-    /// If `at` is a whole minute or second, the end of that minute or second, and the name of the
-    /// unit.
-    fn span(&self) -> Option<(Time, &'static str)> {
-        let at = self.at?.0;
-        let (ms, unit) = UNITS.into_iter().find(|(ms, _)| at.is_multiple_of(*ms))?;
-        Some((Time(at + ms), unit))
-    }
-
     fn unit(&self) -> Option<&'static str> {
-        self.span().map(|(_, unit)| unit)
+        span(self.at?).map(|(_, unit)| unit)
     }
 
     fn nearby_heading(&self) -> &'static str {
         match self.unit() {
             Some("minute") => "Granted later in that minute",
+            Some(_) if !self.cx.has_any(NAMES) => "Granted later in that second",
             _ => "Granted in the following 60 s",
         }
     }
 
     /// Whether the grant began or ended within the minute or second that was asked about.
     fn is_partial(&self, grant: &GrantRecord<'_>) -> bool {
-        let is_within = |time| self.at < time && time < self.span().map(|(end, _)| end);
+        let last = self.at.and_then(span).map(|(last, _)| last);
+        let is_within = |time| self.at < time && time <= last;
         is_within(Some(grant.granted_at)) || is_within(grant.ended_at)
     }
 
@@ -234,8 +234,21 @@ impl History<'_> {
     }
 }
 
+/// For a whole minute or second, the page lists the holders at its start and then the later grants.
+/// The export has both in one table.
 pub(super) async fn export(cx: &Context<'_>) -> Reply {
-    let rows = search(cx)?.all::<GrantRecord<'_>>(ROWS_MAX).await?.into_iter().map(|grant| {
+    let mut call = search(cx)?;
+    if !cx.has_any(&["token", "until", "how"])
+        && let Some(at) = TIMES.time(cx, "at")?
+        && let Some((last, _)) = span(at)
+    {
+        call = call.query("at", "").query("from", at).query("to", last);
+    }
+    let mut grants = call.all_within::<GrantRecord<'static>>(ROWS_MAX, BYTES_MAX).await?;
+    // Live grants are listed first, so one that ends between two pages is listed again as ended.
+    let ended: HashSet<u64> = grants.iter().filter_map(|it| it.how.and(Some(it.token))).collect();
+    grants.retain(|grant| grant.how.is_some() || !ended.contains(&grant.token));
+    let rows = grants.into_iter().map(|grant| {
         let policies = grant.policies.iter().map(|p| format!("{}@{}", p.name, p.version));
         let waited_ms = grant.waited_ms();
         [
@@ -254,26 +267,30 @@ pub(super) async fn export(cx: &Context<'_>) -> Reply {
             cell(waited_ms),
             cell(grant.outcome),
             cell(grant.exit_code),
+            cell(grant.principal),
+            cell(grant.metadata),
+            cell(grant.lease_metadata),
         ]
     });
-    cx.csv(
-        [
-            "token",
-            "resource",
-            "client_id",
-            "mode",
-            "granted_at",
-            "ended_at",
-            "how",
-            "reason",
-            "policies",
-            "permits",
-            "slot",
-            "asked_at",
-            "waited_ms",
-            "outcome",
-            "exit_code",
-        ],
-        rows,
-    )
+    let head = [
+        "token",
+        "resource",
+        "client_id",
+        "mode",
+        "granted_at",
+        "ended_at",
+        "how",
+        "reason",
+        "policies",
+        "permits",
+        "slot",
+        "asked_at",
+        "waited_ms",
+        "outcome",
+        "exit_code",
+        "principal",
+        "metadata",
+        "lease_metadata",
+    ];
+    download(cx, head, rows, false).await
 }

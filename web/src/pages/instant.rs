@@ -9,11 +9,24 @@ pub(super) use leasehold_times::read;
 use leasehold_times::{is_slip, read_end};
 use leasehold_wire::api::Time;
 
+/// People mean a whole minute by `03:12`, and a whole second by `03:12:07`, and many grants begin
+/// or end within such a span. So in the History a time without seconds stands for its whole minute,
+/// and a time without milliseconds for its whole second.
+const UNITS: [(u64, &str); 2] = [(60_000, "minute"), (1_000, "second")];
+
+/// If `at` is a whole minute or second, the last instant of that unit, and the unit's name.
+pub(super) fn span(at: Time) -> Option<(Time, &'static str)> {
+    let (ms, unit) = UNITS.into_iter().find(|(ms, _)| at.0.is_multiple_of(*ms))?;
+    Some((Time(at.0 + ms - 1), unit))
+}
+
 /// The two fields of a form that name the start and the end of a period.
 #[derive(Clone, Copy)]
 pub(super) struct Fields {
     pub(super) start: &'static str,
     pub(super) end: &'static str,
+    /// Whether an end that is typed without milliseconds includes its whole minute or second.
+    pub(super) has_whole_end: bool,
 }
 
 impl Fields {
@@ -43,6 +56,9 @@ impl Fields {
             None if !text.is_empty() => {
                 "is not a valid time. Try `03:12`, `2026-05-04 03:12:07 +01:00` or `10 min ago`"
                     .to_owned()
+            }
+            Some(at) if key == self.end && self.has_whole_end && !text.contains(['.', ',']) => {
+                return Ok(Some(span(at).map_or(at, |(last, _)| last)));
             }
             at => return Ok(at),
         };

@@ -1,8 +1,8 @@
-//! The Locks page, which lists the locks that are held or waited for, and its export as CSV.
+//! The Locks page, which lists the locks that are held or waited for, and its export.
 
 use super::grants::cell;
 use super::prelude::*;
-use crate::csv::ROWS_MAX;
+use crate::export::{BYTES_MAX, ROWS_MAX, download};
 
 const FILTERS: &[&str] = &["search", "prefix", "domain", "client_id", "state", "kind"];
 
@@ -72,7 +72,8 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
 /// the first holder and counts all of them.
 pub(super) async fn export(cx: &Context<'_>) -> Reply {
     let call = cx.get("/v1/locks").copy_fields(FILTERS).copy_fields(&["sort"]);
-    let rows = call.all::<api::LockSummary<'_>>(ROWS_MAX).await?.into_iter().map(|lock| {
+    let locks = call.all_within::<api::LockSummary<'static>>(ROWS_MAX, BYTES_MAX).await?;
+    let rows = locks.into_iter().map(|lock| {
         let first = lock.holders.first();
         [
             cell(&lock.resource),
@@ -86,18 +87,16 @@ pub(super) async fn export(cx: &Context<'_>) -> Reply {
             cell(lock.semaphore.as_ref().map(|semaphore| semaphore.permits)),
         ]
     });
-    cx.csv(
-        [
-            "resource",
-            "holders",
-            "waiters",
-            "first_holder",
-            "token",
-            "mode",
-            "granted_at",
-            "renewed_at",
-            "permits",
-        ],
-        rows,
-    )
+    let head = [
+        "resource",
+        "holders",
+        "waiters",
+        "first_holder",
+        "token",
+        "mode",
+        "granted_at",
+        "renewed_at",
+        "permits",
+    ];
+    download(cx, head, rows, false).await
 }

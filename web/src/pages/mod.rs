@@ -72,7 +72,7 @@ pub(crate) enum Kind {
     Form,
     /// Shows something once, or redirects. It does not refresh itself.
     Fixed,
-    /// Downloads a CSV file.
+    /// Downloads a file.
     Export,
 }
 
@@ -132,6 +132,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     "zone"              Form   Viewer   zone        zone::page;
     "locks"             View   Viewer   locks       locks::list;
     "locks.csv"         Export Viewer   locks       locks::export;
+    "locks.xlsx"        Export Viewer   locks       locks::export;
     "lock"              View   Viewer   locks       lock::page;
     "force-release"     Form   Operator locks       lock::force_release;
     "jobs"              View   Viewer   jobs        jobs::page;
@@ -142,6 +143,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     "revoke"            Form   Operator clients     leases::revoke;
     "history"           View   Viewer   history     history::list;
     "history.csv"       Export Viewer   history     history::export;
+    "history.xlsx"      Export Viewer   history     history::export;
     "job"               View   Viewer   history     attempts::page;
     "journal"           View   Viewer   journal     journal::page;
     "performance"       View   Viewer   performance performance::page;
@@ -168,6 +170,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     "transfer"          Form   Unscoped cluster     members::transfer;
     "audit"             View   Operator audit       audit::list;
     "audit.csv"         Export Operator audit       audit::export;
+    "audit.xlsx"        Export Operator audit       audit::export;
     "access"            View   Viewer   access      access::page;
     "create-credential" Form   Admin    access      access::create;
     "revoke-credential" Form   Admin    access      access::revoke;

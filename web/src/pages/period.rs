@@ -10,7 +10,7 @@ use super::prelude::*;
 use crate::call::Call;
 use api::{Journal, Time};
 
-pub(super) const FIELDS: Fields = Fields { start: "from", end: "to" };
+pub(super) const FIELDS: Fields = Fields { start: "from", end: "to", has_whole_end: false };
 /// The journal's shortest step, and how often an idle node shares its record.
 const MINUTE_MS: u64 = 60_000;
 pub(super) const HOUR_MS: u64 = 3_600_000;

@@ -2,6 +2,7 @@
 
 use crate::link::{Link, link};
 use crate::{Api, Request, Response, respond};
+use bytes::Bytes;
 use fastrand::Rng;
 use futures_util::FutureExt as _;
 use futures_util::future::{LocalBoxFuture, ready};
@@ -145,13 +146,16 @@ pub(super) struct Visit {
     pub(super) status: u16,
     pub(super) headers: Vec<(String, String)>,
     pub(super) body: String,
+    pub(super) bytes: Bytes,
     pub(super) calls: Vec<Request>,
 }
 
 pub(super) fn visit(request: Request, api: impl Fn(&Request) -> Response) -> Visit {
     let fake = Fake(api, RefCell::default());
-    let Response { status, headers, body } = now(respond(request, &fake));
-    Visit { status, headers, body: String::from_utf8_lossy(&body).into(), calls: fake.1.take() }
+    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+    let Response { status, headers, body: bytes } = runtime.block_on(respond(request, &fake));
+    let body = String::from_utf8_lossy(&bytes).into();
+    Visit { status, headers, body, bytes, calls: fake.1.take() }
 }
 
 impl Visit {

@@ -3,6 +3,7 @@
 mod coverage;
 mod editor;
 mod events;
+mod exports;
 mod fake;
 mod jobs;
 mod policy_forms;

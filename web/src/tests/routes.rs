@@ -309,7 +309,8 @@ fn the_pager_keeps_the_filters() {
 fn an_export_is_whole_or_refused() {
     let export = |total, size| visit(get("locks.csv"), paged(total, size));
     assert_eq!(export(10_000, 1_000).body.lines().count(), 10_001);
-    for refused in [export(10_001, 1_000), export(1, 0)] {
+    let workbook = visit(get("locks.xlsx"), paged(10_001, 1_000));
+    for refused in [export(10_001, 1_000), export(1, 0), workbook] {
         assert!(refused.status == 422 && refused.body.contains("limit of 10,000"));
     }
 }

@@ -1,9 +1,10 @@
 //! Readers and writers of single values, by example and with seeded random input.
 
 use super::fake::{ODD_NAMES, form, multipart, now, unescape};
+use crate::export::csv;
 use crate::input::{Input, decode};
 use crate::link::link;
-use crate::{csv, format, text};
+use crate::{format, text};
 use fastrand::Rng;
 
 /// The same texts in every run, made of pieces that mean something to a parser.

@@ -66,7 +66,7 @@ pub(crate) struct Bounds {
     /// The dashboard's form submissions. They do not share `pages`, so that many open tabs never
     /// keep an operator from acting.
     pub(crate) actions: ConcurrencyLimit,
-    /// The dashboard's CSV downloads.
+    /// The dashboard's downloads.
     pub(crate) exports: ConcurrencyLimit,
     /// The event streams that tell the dashboard's pages when to refresh.
     pub(crate) ticks: ConcurrencyLimit,
@@ -187,7 +187,7 @@ impl Bounds {
         }
         match path.rsplit('.').next() {
             _ if !route.is_read() => self.actions.take().map(Some),
-            Some("csv") => self.exports.take().map(Some),
+            Some("csv" | "xlsx") => self.exports.take().map(Some),
             // Assets are constant, and the page that shows a refusal needs them.
             Some("css" | "js" | "svg" | "woff2") => Ok(None),
             _ => self.pages.take().map(Some),

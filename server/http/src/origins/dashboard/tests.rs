@@ -100,6 +100,18 @@ async fn beyond_the_bound_on_pages_actions_and_assets_are_served() {
 }
 
 #[actix_web::test]
+async fn both_formats_share_the_bound_on_exports() {
+    let alone = alone(Leader::Here).await;
+    let taken: Vec<_> = std::iter::from_fn(|| alone.app.bounds.exports.take().ok()).collect();
+    for path in ["/ui/locks.csv", "/ui/locks.xlsx"] {
+        assert_page(&exchange(&alone, get(path)).await, 503, "2 other exports");
+    }
+    drop(taken);
+    assert!(exchange(&alone, get("/ui/locks.xlsx")).await.body.starts_with(b"PK"));
+    alone.app.node.shutdown().await;
+}
+
+#[actix_web::test]
 async fn a_call_passes_the_checks_of_the_api_before_it_is_forwarded() {
     let mut alone = alone(Leader::Fails(2, Failure::OutcomeUnknown { request_id: None })).await;
     let context = TraceContext::root(0.0);

@@ -1,9 +1,7 @@
 //! Writes exports as CSV (RFC 4180). Clients choose the names in them, so no cell may run as a
 //! formula when an operator opens the file in a spreadsheet.
 
-/// The most rows in one file. A longer export of locks or grants is refused, and not silently cut
-/// off. The audit is exported in several files.
-pub(crate) const ROWS_MAX: usize = 10_000;
+pub(super) const CONTENT_TYPE: &str = "text/csv; charset=utf-8";
 
 pub(crate) fn write<const N: usize>(
     head: [&str; N],
