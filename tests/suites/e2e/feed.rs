@@ -327,6 +327,43 @@ fn a_restore_is_a_gap_for_every_loader() {
 }
 
 #[test]
+fn a_cursor_of_a_cluster_that_ran_beside_this_one_gets_a_gap() {
+    let (old, new) = (server(), server());
+    let mut client = new.client();
+    cycle(&mut client, "passed over");
+    let passed_over = records(&client.feed("", PAGE));
+    let loaded = old.client().feed("", PAGE);
+    end_together(&mut client, 10);
+    // This moves the newest stamp past the old cluster's cursor.
+    client.feed("", PAGE);
+
+    let items = client.feed(last_cursor(&loaded), PAGE);
+    assert_eq!(gaps(&items), [&items[0]]);
+    assert!(covers(&items[0], &passed_over[0]), "{items:?}");
+    assert!(gaps(&client.feed(cursor_of(&items[0]), PAGE)).is_empty());
+}
+
+#[test]
+fn the_largest_grants_do_not_make_a_page_too_large_for_the_command() {
+    const COUNT: usize = 800;
+    let server = server();
+    let mut client = server.client();
+    // JSON has six bytes for each of these.
+    let metadata = json!({"note": "\u{1}".repeat(4_000)});
+    let lease = json!({"client_id": "a", "ttl_ms": HOUR_MS, "metadata": metadata});
+    let lease = client.post("/v1/leases", &lease).json();
+    let lease = lease["lease_id"].as_str().expect("an id");
+    for nth in 0..COUNT {
+        let request = ask_on(&format!("large/{nth}"), "a", lease);
+        client.acquire(&with(request, json!({"metadata": metadata}))).token();
+    }
+    client.call("DELETE", &format!("/v1/leases/{lease}?reason=gone&now=true"), &[], b"").ok();
+    let printed = expect_ok(&server, &["feed"]);
+    assert!(printed.len() > 32 << 20);
+    assert_eq!(printed.matches(r#""kind":"grant""#).count(), COUNT);
+}
+
+#[test]
 fn a_cursor_that_is_ahead_or_malformed_is_refused() {
     let other = server();
     let mut client = other.client();

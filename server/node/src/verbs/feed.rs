@@ -60,7 +60,8 @@ impl Node {
         }
         let began = runtime::now();
         let mut page = self.read_feed(after, limit).await?;
-        if page.value.is_last {
+        // A full disk's reserve is for releases.
+        if page.value.is_last && !self.inner.leader.reserve.refuses() {
             // The feed ends before the newest stamp. So write an entry with a later one, or an idle
             // cluster would hold back its last records. If that fails, the next call gets them.
             runtime::sleep(NEXT_STAMP).await;
@@ -86,20 +87,18 @@ impl Node {
         after: FeedCursor,
         limit: usize,
     ) -> Result<AtRevision<FeedPage>, Failure> {
-        let (newest_ms, revision) = {
+        let (newest_ms, revision, cluster) = {
             let table = self.table();
-            (table.at_ms(), table.revision())
+            (table.at_ms(), table.revision(), table.cluster().map_or(0, |id| id.0 as u32))
         };
         let Stretch { records, is_last, lost_until_ms } =
             self.read_history(move |history| history.feed(after, newest_ms, limit)).await?;
         let final_ms = newest_ms.saturating_sub(1);
 
-        let (mut items, mut end) = (Vec::new(), after);
-        let to_ms = lost_until_ms.min(final_ms);
-        if to_ms > after.gap_until_ms && (after.at_ms, after.place) < (to_ms, Place::End(0)) {
+        let (mut items, mut end) = (Vec::new(), FeedCursor { cluster, ..after });
+        if let Some((from_ms, to_ms)) = gap(after, cluster, lost_until_ms.min(final_ms)) {
             end.gap_until_ms = to_ms;
-            items
-                .push((end, FeedItem::Gap { from_ms: after.at_ms.max(after.gap_until_ms), to_ms }));
+            items.push((end, FeedItem::Gap { from_ms, to_ms }));
         }
         let grants = records.iter().filter_map(|record| match record {
             Record::Grant(record) => Some(record.clone()),
@@ -121,4 +120,18 @@ impl Node {
         }
         Ok(AtRevision { value: FeedPage { items, end, complete_until_ms, is_last }, revision })
     }
+}
+
+/// The first and the last stamp of the records that a reader at `after` may miss, unless it has
+/// been told of them.
+fn gap(after: FeedCursor, cluster: u32, lost_until_ms: u64) -> Option<(u64, u64)> {
+    let period = if (after.at_ms, after.place) < (lost_until_ms, Place::End(0)) {
+        (after.at_ms.max(after.gap_until_ms), lost_until_ms)
+    } else if after.cluster != cluster {
+        // The reader went on with the old cluster while this one already ran.
+        (lost_until_ms, after.at_ms)
+    } else {
+        return None;
+    };
+    (period.1 > after.gap_until_ms).then_some(period)
 }

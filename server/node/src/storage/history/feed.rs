@@ -6,6 +6,7 @@
 //! needs no stored state.
 
 use super::merge::{Merged, Order};
+use super::pending::estimate_bytes;
 use super::read::{record_in, unreadable};
 use super::tables::{Key, View};
 use super::{Audited, History};
@@ -18,6 +19,9 @@ use std::sync::Arc;
 
 /// The most audit records on a page. Each may have a rule of 10 KiB.
 const AUDITS_MAX: usize = 64;
+/// A page ends when its grants have this many bytes. JSON can make them six times as many, and a
+/// client reads no response above 32 MiB.
+const PAGE_BYTES: u64 = 2 << 20;
 
 /// A position among the records of one stamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,11 +41,13 @@ pub struct FeedCursor {
     pub(crate) place: Place,
     /// The end of the gap that this position lies in, or 0. The reader has been told of that gap.
     pub(crate) gap_until_ms: u64,
+    /// A part of the id of the cluster that made the cursor. A restore changes that id.
+    pub(crate) cluster: u32,
 }
 
 impl FeedCursor {
     /// The position before all records.
-    pub const START: Self = Self { at_ms: 0, place: Place::Audit(0), gap_until_ms: 0 };
+    pub const START: Self = Self { at_ms: 0, place: Place::Audit(0), gap_until_ms: 0, cluster: 0 };
 
     /// Reads what [`fmt::Display`] writes.
     #[must_use]
@@ -49,7 +55,8 @@ impl FeedCursor {
         let mut numbers = text.split('-').map(|part| part.parse().ok());
         let (at_ms, kind, id) = (numbers.next()??, numbers.next()??, numbers.next()??);
         let place = [Place::Audit, Place::Grant, Place::End].get(kind as usize)?(id);
-        let cursor = Self { at_ms, place, gap_until_ms: numbers.next().unwrap_or(Some(0))? };
+        let (gap_until_ms, cluster) = (numbers.next()??, numbers.next()??.try_into().ok()?);
+        let cursor = Self { at_ms, place, gap_until_ms, cluster };
         // A cursor that has lost some digits must not pass for an earlier one.
         (cursor.to_string() == text).then_some(cursor)
     }
@@ -57,7 +64,7 @@ impl FeedCursor {
     /// The cursor at a later position.
     pub(crate) fn moved_to(self, at_ms: u64, place: Place) -> Self {
         let gap_until_ms = if at_ms <= self.gap_until_ms { self.gap_until_ms } else { 0 };
-        Self { at_ms, place, gap_until_ms }
+        Self { at_ms, place, gap_until_ms, ..self }
     }
 
     /// The first key of the index by time that comes after this position.
@@ -77,11 +84,8 @@ impl fmt::Display for FeedCursor {
             Place::Grant(token) => (1, token),
             Place::End(revision) => (2, revision),
         };
-        write!(f, "{:014}-{kind}-{id:019}", self.at_ms)?;
-        match self.gap_until_ms {
-            0 => Ok(()),
-            until_ms => write!(f, "-{until_ms:014}"),
-        }
+        let Self { at_ms, gap_until_ms, cluster, .. } = self;
+        write!(f, "{at_ms:014}-{kind}-{id:019}-{gap_until_ms:014}-{cluster:010}")
     }
 }
 
@@ -120,11 +124,14 @@ impl History {
         end_ms: u64,
         limit: usize,
     ) -> Result<Stretch, StorageFault> {
-        let after_revision = match after.place {
-            Place::Audit(revision) => revision,
-            _ => self.audit_boundary(|at_ms| at_ms > after.at_ms)?.saturating_sub(1),
+        let first_revision = match after.place {
+            // The revision alone would do, except for a cursor from before a restore.
+            Place::Audit(revision) => {
+                self.audit_boundary(|at_ms| at_ms >= after.at_ms)?.max(revision + 1)
+            }
+            _ => self.audit_boundary(|at_ms| at_ms > after.at_ms)?,
         };
-        let mut records = self.audits_after(after_revision).map_err(unreadable)?;
+        let mut records = self.audits_from(first_revision).map_err(unreadable)?;
         records.retain(|record| record.position().0 < end_ms);
         // Beyond the last audit record that was read, there may be others.
         let last_audit = records.get(AUDITS_MAX - 1).map(Record::position);
@@ -136,8 +143,16 @@ impl History {
         let grants = self.ended_within(first.max(young)..keys_end, limit + 1);
         records.extend(grants.map_err(unreadable)?);
         records.sort_by_key(Record::position);
-        let is_last = records.len() <= limit && last_audit.is_none();
-        records.truncate(limit);
+        let mut bytes = 0;
+        let fitting = records.iter().take(limit).take_while(|record| {
+            if let Record::Grant(grant) = record {
+                bytes += estimate_bytes(grant);
+            }
+            bytes <= PAGE_BYTES
+        });
+        let count = fitting.count();
+        let is_last = count == records.len() && last_audit.is_none();
+        records.truncate(count);
 
         // Read the losses last, so that they cover whatever was deleted during the reads above.
         let view = self.view();
@@ -146,16 +161,16 @@ impl History {
         Ok(Stretch { records, is_last, lost_until_ms })
     }
 
-    /// The first `AUDITS_MAX` audit records after a revision.
-    fn audits_after(&self, revision: u64) -> Result<Vec<Record>, AnyError> {
+    /// The first `AUDITS_MAX` audit records from a revision on.
+    fn audits_from(&self, revision: u64) -> Result<Vec<Record>, AnyError> {
         // A record leaves memory only after it has been written, so in this order none is missed.
         let mut records: Vec<_> = {
             let tail = self.core.pending.tail();
-            let unwritten = tail.audits.iter().filter(|audited| audited.revision > revision);
+            let unwritten = tail.audits.iter().filter(|audited| audited.revision >= revision);
             unwritten.take(AUDITS_MAX).cloned().map(Record::Audit).collect()
         };
         if let Some(rows) = &self.view().audit {
-            for row in rows.range(revision + 1..)?.take(AUDITS_MAX) {
+            for row in rows.range(revision..)?.take(AUDITS_MAX) {
                 let (key, value) = row?;
                 let (at_ms, record) = codec::decode_audit(value.value())?;
                 let record = Arc::new(record);
@@ -207,9 +222,12 @@ fn stored_within(
     let mut rows = Merged::new(Order::Ascending, ranges)?;
     let mut records = Vec::new();
     while records.len() < limit
-        && let Some((partition, (_, token), ())) = rows.next()?
+        && let Some((partition, key, ())) = rows.next()?
     {
-        records.extend(record_in(partition, token)?.map(Arc::new).map(Record::Grant));
+        // A grant ends twice if the log has lost its first end. The second record then replaces the
+        // first, whose key stays in the index.
+        let record = record_in(partition, key.1)?.filter(|record| key_of(record) == key);
+        records.extend(record.map(Arc::new).map(Record::Grant));
     }
     Ok(records)
 }

@@ -89,8 +89,22 @@ fn each_limit_reports_what_it_has_deleted() {
 }
 
 #[test]
+fn a_grant_that_has_ended_twice_makes_no_page_skip_others() {
+    let history = start(history_setup());
+    (1..=9).for_each(|n| push(&history, n, (n, Place::Grant(n))));
+    history.flush(9).expect("nothing failed");
+    (10..=11).for_each(|n| push(&history, n, (n, Place::Grant(n - 9))));
+    history.flush(11).expect("nothing failed");
+    for limit in 1..=10 {
+        let mut at = FeedCursor::START;
+        let (all, _) = read(&history, &mut at, u64::MAX, limit);
+        assert!(all.iter().map(|(at_ms, _)| *at_ms).eq(3..=11), "limit {limit}: {all:?}");
+    }
+}
+
+#[test]
 fn cursors_have_the_order_of_their_texts_and_a_damaged_one_is_refused() {
-    let at = |at_ms, place, gap_until_ms| FeedCursor { at_ms, place, gap_until_ms };
+    let at = |at_ms, place, gap_until_ms| FeedCursor { at_ms, place, gap_until_ms, cluster: 7 };
     let rising = [
         FeedCursor::START,
         at(9, Place::Audit(1 << 62), 0),

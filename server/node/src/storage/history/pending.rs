@@ -351,7 +351,7 @@ impl Pending {
     }
 }
 
-fn estimate_bytes(record: &GrantRecord) -> u64 {
+pub(super) fn estimate_bytes(record: &GrantRecord) -> u64 {
     /// An allowance for a record's short fields and for its rows in the indexes.
     const FIXED_BYTES: usize = 256;
     let metadata = record.grant.metadata.iter().chain(&record.lease_metadata);
