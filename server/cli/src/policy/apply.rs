@@ -61,6 +61,12 @@ fn is_own(binding: &Binding, caller: &Caller) -> bool {
     !binding.read_only || caller.role < Role::Operator
 }
 
+/// Whether domains belong in the caller's file. Only an admin changes them. An operator could not
+/// apply a file that has them, once their settings have changed, or on another cluster.
+fn has_own_domains(caller: &Caller) -> bool {
+    caller.role != Role::Operator
+}
+
 async fn whoami(service: &Service) -> Result<Caller, Failure> {
     Ok(service.client.get("/v1/whoami", &[]).await?.value)
 }
@@ -72,9 +78,7 @@ pub(super) async fn export(service: &Service) -> Result<(), Failure> {
     let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| is_own(one, &caller));
     warn_of_omitted("bindings", others.iter().map(|one| &*one.name).collect());
     let mut domains = service.client.domains().all().await?;
-    // Only an admin changes domains. An operator could not apply a file that has them, once their
-    // settings have changed, or on another cluster.
-    if caller.role == Role::Operator {
+    if !has_own_domains(&caller) {
         warn_of_omitted("domains", domains.iter().map(|one| &*one.domain).collect());
         domains.clear();
     }
@@ -111,6 +115,8 @@ struct Plan {
     kept: Vec<String>,
     /// The domains that have settings, but are not in the file.
     kept_domains: Vec<String>,
+    /// Whether `policy export` would write those domains.
+    has_own_domains: bool,
 }
 
 pub(super) async fn apply(given: &Apply, service: &Service) -> Result<(), Failure> {
@@ -139,12 +145,15 @@ pub(super) async fn apply(given: &Apply, service: &Service) -> Result<(), Failur
     let report = json!({
         "changes": changes, "kept": kept, "kept_domains": kept_domains, "applied": !dry_run
     });
+    let lacks_domains =
+        given.check && given.prune && plan.has_own_domains && !kept_domains.is_empty();
     service.output.show(&report, |_| match changes.len() {
+        0 if lacks_domains => "Add those domains to the file, or reset them.".to_owned(),
         0 => "No change: the cluster already matches the file.".to_owned(),
         count if dry_run => format!("Changes: {count}. Nothing was done."),
         count => format!("Changes: {count}. All were applied."),
     })?;
-    if given.check && !changes.is_empty() {
+    if lacks_domains || (given.check && !changes.is_empty()) {
         return Err(Failure::Differs("the cluster differs from the file".to_owned()));
     }
     Ok(())
@@ -191,7 +200,8 @@ async fn plan(given: &Apply, service: &Service) -> Result<Plan, Failure> {
     } else {
         kept.extend(extra.map(|one| one.name.clone()));
     }
-    let plan = Plan { bindings, domains, kept, kept_domains };
+    let plan =
+        Plan { bindings, domains, kept, kept_domains, has_own_domains: has_own_domains(&caller) };
     match plan.forbidden(&caller) {
         Some(what) if !given.check => {
             Err(input::wrong(path, format!("you lack permission to change the {what}{UNCHANGED}")))

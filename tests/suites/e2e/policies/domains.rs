@@ -168,6 +168,7 @@ fn a_viewer_checks_what_its_scope_covers() {
         (own.replace("pay/**", "pay/a/**"), CHECK, "change short"),
         (own.replace("short", "new"), CHECK, "create new"),
         (format!("{PAY}[bindings]"), CHECK_ALL, "delete short"),
+        (BINDING.to_owned(), CHECK_ALL, "keep their settings: pay"),
     ] {
         let said = team.apply(&file, flags, 2);
         assert!(said.contains(difference), "{said}");
