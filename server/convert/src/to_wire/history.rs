@@ -5,7 +5,7 @@
 //! withdrew its request.
 
 use super::{date, ended_how, job, left_how, mode, owned};
-use leasehold_core::command::{self, Action, Administer, ClusterChange};
+use leasehold_core::command::{self, Action, Administer, BindingChange, ClusterChange};
 use leasehold_core::limits::{DomainLimits, Share};
 use leasehold_core::outcome::AuditResult;
 use leasehold_node::{AuditEntry, Change, ChangeKind, GrantSeen, Named, action_name};
@@ -90,7 +90,7 @@ pub fn event(change: &Change) -> api::Event<'_> {
         ChangeKind::CatalogChanged { action, target } => api::Event {
             event: EventKind::PolicyChanged,
             action: Some((&**action).into()),
-            target: Some(split_rule(target).0.into()),
+            target: Some(public_target(action, target).into()),
             ..blank
         },
         ChangeKind::HistoryTrimmed { .. } => {
@@ -171,12 +171,21 @@ pub fn ended_word(how: command::EndedHow) -> api::EndedHow {
     }
 }
 
-/// Splits the stored target of an audited change into the target's name and, for a binding (which
-/// applies a policy to some locks), the binding's rule. The rule is stored on a second line, which
-/// is unambiguous because no name or pattern contains a line break.
-#[must_use]
-pub fn split_rule(stored: &str) -> (&str, Option<&str>) {
-    stored.split_once('\n').map_or((stored, None), |(target, rule)| (target, Some(rule)))
+/// The target of a change of the catalog, without the rule of a binding.
+fn public_target(action: &str, target: &str) -> String {
+    BindingChange::read(action, target).map_or_else(|| target.to_owned(), BindingChange::without_rule)
+}
+
+fn changed_binding(action: &Action) -> Option<api::ChangedBinding> {
+    let change = action.binding_change()?;
+    Some(api::ChangedBinding {
+        name: change.name.to_owned(),
+        revision: change.revision,
+        mode: change.mode.parse().ok()?,
+        policy: change.policy.to_owned(),
+        version: change.version,
+        pattern: change.pattern.to_owned(),
+    })
 }
 
 /// Converts an entry of the audit log. The rule of a policy binding is left out, because not every
@@ -190,7 +199,7 @@ pub fn audit_record(entry: &AuditEntry) -> api::AuditRecord<'_> {
         Action::RevokeLease { lease } => (format!("{:08x}..", lease.0 >> 96).into(), None),
         Action::ForgetJob { resource } => (owned(resource.as_str()), None),
         Action::SetDomain { domain, .. } => (owned(domain), None),
-        Action::ChangeCatalog { target, .. } => (owned(split_rule(target).0), None),
+        Action::ChangeCatalog { action, target } => (public_target(action, target).into(), None),
         Action::RefuseCatalog { target, .. } => (owned(target), None),
         Action::PauseGrants { .. } | Action::ResumeGrants => ("cluster".into(), None),
         Action::ChangeCluster { change, .. } => (changed_node(*change).into(), None),
@@ -205,6 +214,7 @@ pub fn audit_record(entry: &AuditEntry) -> api::AuditRecord<'_> {
         token,
         reason: (&*order.reason).into(),
         result: result(entry.record.result).into(),
+        change: changed_binding(&order.action),
         rule: None,
         settings: settings(order),
     }

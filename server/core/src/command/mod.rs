@@ -13,6 +13,7 @@
 //!
 //! The order of fields and variants is the stored format: see [`crate::stored`].
 
+mod binding_change;
 mod client;
 mod ending;
 mod job;
@@ -20,6 +21,7 @@ mod operator;
 mod verdict;
 mod version;
 
+pub use binding_change::BindingChange;
 pub use client::{Acquire, Basis, Caller, GrantRef, Holding, Metadata, Mode, OpenLease, Withdraw};
 pub use ending::{EndedHow, LeftHow};
 pub use job::{Report, RunRequest, WorkOutcome};

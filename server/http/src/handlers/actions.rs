@@ -134,6 +134,7 @@ fn entry(audited: &AuditEntry, is_readable: bool) -> JournalEntry {
     entry.result = (result != AuditResult::Done).then(|| record.result.into_owned());
     if is_readable {
         entry.target = Some(record.target.into_owned());
+        entry.change = record.change.map(Box::new);
         entry.principal = Some(record.principal.into_owned());
         entry.detail = Some(record.reason.into_owned()).filter(|words| !words.is_empty());
     }

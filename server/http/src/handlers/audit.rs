@@ -4,7 +4,6 @@
 //! A caller with a *scope* (a credential that is limited to some resources) sees only the records
 //! that concern that scope.
 
-use super::bindings::pattern_in;
 use super::grants::stamps;
 use super::policies::is_within;
 use crate::answer::{Answer, Answered};
@@ -12,9 +11,9 @@ use crate::app::App;
 use crate::request::Request;
 use crate::request::query::bad_cursor;
 use leasehold_access::Caller;
-use leasehold_convert::to_wire::history::{audit_record, split_rule};
+use leasehold_convert::to_wire::history::audit_record;
 use leasehold_core::Scope;
-use leasehold_core::command::Action;
+use leasehold_core::command::{Action, BindingChange};
 use leasehold_node::{AuditEntry, Failure};
 use leasehold_wire::api;
 use leasehold_wire::api::pattern::Pattern;
@@ -57,10 +56,10 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
 /// changed, because that affects its locks, but does not see the rule.
 pub(super) fn with_rule<'a>(entry: &'a AuditEntry, caller: &Caller) -> api::AuditRecord<'a> {
     let mut record = audit_record(entry);
-    if let Action::ChangeCatalog { target, .. } = &entry.record.order.action
-        && pattern_in(target).is_some_and(|pattern| is_within(&caller.read_scope, pattern))
+    if let Some(change) = entry.record.order.action.binding_change()
+        && is_within(&caller.read_scope, change.pattern)
     {
-        record.rule = split_rule(target).1.map(Into::into);
+        record.rule = change.rule.map(Into::into);
     }
     record
 }
@@ -93,10 +92,10 @@ pub(super) async fn shown(
             Action::RevokeLease { lease } => {
                 is_own || app.node.has_revoked_grant(*lease, entry.at_ms, scope).await?
             }
-            Action::ChangeCatalog { action, target } if action.ends_with("_binding") => {
-                pattern_in(target).is_some_and(|pattern| meets(scope, pattern))
+            Action::ChangeCatalog { .. } => {
+                order.action.binding_change().is_some_and(|change| meets(scope, change.pattern))
             }
-            Action::RefuseCatalog { action, .. } => is_own && action.ends_with("_binding"),
+            Action::RefuseCatalog { action, .. } => is_own && BindingChange::is_action(action),
             _ => false,
         };
         if is_shown {

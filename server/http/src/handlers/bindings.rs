@@ -19,10 +19,9 @@ use crate::app::App;
 use crate::request::{Request, precondition};
 use actix_web::http::header::HeaderMap;
 use leasehold_access::{Caller, Denied, quoted};
-use leasehold_convert::to_wire::history::split_rule;
 use leasehold_convert::{ApiError, from_wire};
 use leasehold_core::Revision;
-use leasehold_core::command::Expected;
+use leasehold_core::command::{BindingChange, Expected};
 use leasehold_node::Team;
 use leasehold_policy_host::{Catalog, Change, Inquiry};
 use leasehold_wire::api::{self, Binding, Code, Problem, Role};
@@ -220,21 +219,21 @@ fn check_precondition(headers: &HeaderMap, catalog: &Catalog, name: &str) -> Res
     Err(problem.into())
 }
 
-/// The text that the audit record of a change stores as its target. The record outlives the
-/// binding's kept revisions, so it says what was bound, and has the whole rule as JSON on a second
-/// line. The limits on settings and patterns keep that line below 10 KiB.
+/// The target of a change's audit record. The record outlives the binding's kept revisions, so it
+/// has the whole rule. The limits on settings and patterns keep that below 10 KiB.
 fn target(Binding { name, current, .. }: &Binding) -> String {
-    let api::BindingRevision { revision, policy, version, pattern, mode, .. } = current;
     let rule = serde_json::to_string(&api::SetBinding::from(current.clone()))
         .expect("shapes have string keys");
-    format!("{name} (revision {revision}: {mode} {policy}@{version} on {pattern})\n{rule}")
-}
-
-/// Extracts the pattern from a [`target`]. Splitting at ` on ` is safe, because no name has a
-/// space.
-pub(super) fn pattern_in(target: &str) -> Option<&str> {
-    let (_, version_and_pattern) = split_rule(target).0.split_once('@')?;
-    version_and_pattern.split_once(" on ")?.1.strip_suffix(')')
+    let change = BindingChange {
+        name,
+        revision: current.revision,
+        mode: current.mode.as_str(),
+        policy: &current.policy,
+        version: current.version,
+        pattern: &current.pattern,
+        rule: Some(&rule),
+    };
+    change.to_string()
 }
 
 fn with_target(change: Change<Binding>) -> (Change<Binding>, String) {

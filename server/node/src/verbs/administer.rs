@@ -71,12 +71,8 @@ impl AuditEntry {
     /// The name of the policy binding that this action has changed or deleted, if any.
     #[must_use]
     pub fn changed_binding(&self) -> Option<&str> {
-        let Action::ChangeCatalog { action, target } = &self.record.order.action else {
-            return None;
-        };
-        let has_changed = action.ends_with("_binding") && self.record.result == AuditResult::Done;
-        // The target begins with the binding's name, which cannot contain a space.
-        if has_changed { target.split(' ').next() } else { None }
+        let change = self.record.order.action.binding_change()?;
+        (self.record.result == AuditResult::Done).then_some(change.name)
     }
 }
 

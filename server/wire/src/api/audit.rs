@@ -5,6 +5,7 @@
 //! *revision* is the sequence number of a change. A *binding* applies a policy to a set of
 //! resources. To *drain* a grant is to stop its renewals, so that it ends at its deadline.
 
+use crate::api::BindingMode;
 use crate::api::schema;
 use crate::api::time::Time;
 use schemars::JsonSchema;
@@ -38,6 +39,9 @@ pub struct AuditRecord<'a> {
     /// did not hold the lock), `no_lease`, `version_differs`, `full`. A cluster change has two
     /// records: `begun`, and then `done` or `refused`.
     pub result: Cow<'a, str>,
+    /// The parts of `target`, if the action changed or deleted a binding.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change: Option<ChangedBinding>,
     /// The configuration of a changed or deleted binding, as the JSON text of a request that sets
     /// it: less than 10 KiB. Absent unless the caller's scope covers the binding's whole pattern, and
     /// in the records of releases up to 0.7.0.
@@ -50,4 +54,21 @@ pub struct AuditRecord<'a> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Map<String, Value>")]
     pub settings: Option<Value>,
+}
+
+/// A binding as an action has set it, or as it was when the action deleted it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChangedBinding {
+    /// The name of the binding.
+    pub name: String,
+    /// The revision of the binding.
+    pub revision: u64,
+    /// The enforcement mode of a binding.
+    pub mode: BindingMode,
+    /// The name of the policy.
+    pub policy: String,
+    /// The version of the policy.
+    pub version: u64,
+    /// The name or pattern of the resources that the binding applies to.
+    pub pattern: String,
 }

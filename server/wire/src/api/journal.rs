@@ -7,6 +7,7 @@
 //! grant after its end. A *binding* applies a policy to a set of resources. A *shed* request was
 //! refused because of load.
 
+use crate::api::ChangedBinding;
 use crate::api::schema;
 use crate::api::time::Time;
 use schemars::JsonSchema;
@@ -253,6 +254,9 @@ pub struct JournalEntry {
     /// The object of an operator's action, as in `/v1/audit`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
+    /// The parts of `target`, if the action changed or deleted a binding.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change: Option<Box<ChangedBinding>>,
     /// The result of an action as in `/v1/audit`, unless it is `done`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<String>,
@@ -319,6 +323,7 @@ impl JournalEntry {
             late_ms: None,
             principal: None,
             target: None,
+            change: None,
             result: None,
             resource_pattern: None,
             client_pattern: None,

@@ -82,7 +82,7 @@ pub use access::{
     CredentialRevoked, Denial, Role, Straggler,
 };
 pub use acquire::{Acquire, Grant, Holding, PolicyVerdict};
-pub use audit::AuditRecord;
+pub use audit::{AuditRecord, ChangedBinding};
 pub use batch::{Batch, BatchResult, BatchResults, Operation};
 pub use binding::{
     Binding, BindingActivity, BindingDeleted, BindingMatches, BindingMode, BindingRank,

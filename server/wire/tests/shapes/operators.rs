@@ -98,6 +98,7 @@ fn audit_as_operators_read_it() {
         token: Some(33),
         reason: "the job hangs".into(),
         result: "done".into(),
+        change: None,
         rule: None,
         settings: None,
     };

@@ -13,7 +13,7 @@ use crate::change::Change;
 use crate::codec;
 use crate::runtime::dates::date_of;
 use crate::storage::fatal::{AnyError, StorageFault};
-use leasehold_core::command::Action;
+use leasehold_core::command::{Action, BindingChange};
 use leasehold_core::outcome::AuditRecord;
 use redb::ReadableTable;
 use std::collections::VecDeque;
@@ -39,15 +39,14 @@ pub(crate) struct Audited {
 }
 
 impl Audited {
-    /// Removes what can be large: the settings, and a binding's rule, which follows the first line
-    /// of the target.
+    /// Removes what can be large: the settings, and a binding's rule.
     fn shorten(&mut self) {
         let order = &mut Arc::make_mut(&mut self.record).order;
         order.settings = None;
-        if let Action::ChangeCatalog { target, .. } = &mut order.action
-            && let Some((first, _)) = target.split_once('\n')
+        if let Action::ChangeCatalog { action, target } = &mut order.action
+            && let Some(change) = BindingChange::read(action, target)
         {
-            *target = first.into();
+            *target = change.without_rule().into();
         }
     }
 }
