@@ -60,7 +60,9 @@ impl ApiError {
 
     /// The 404 for a path that no route has.
     pub fn not_found() -> Self {
-        Problem::new(404, Code::NotFound, "there is nothing at this address").into()
+        Problem::new(404, Code::NotFound, "there is nothing at this address")
+            .with_reason(Problem::NO_ROUTE)
+            .into()
     }
 
     /// The 405 for a route that takes only the methods in `allow`.

@@ -51,7 +51,7 @@ fn an_unknown_route_is_not_found() {
         "/v1/locks/%2e%2e/lock",
     ];
     for path in unknown {
-        client.get(path).problem(404, "not_found");
+        assert_eq!(client.get(path).problem(404, "not_found")["reason"], "no_route", "{path}");
         client.call("POST", path, &[], b"{}").problem(404, "not_found");
     }
 }

@@ -164,12 +164,9 @@ pub(super) fn if_found<T>(answer: Result<Answer<T>, Error>) -> Result<Option<T>,
     }
 }
 
-/// Whether a `not_found` means that the server's URL is wrong. Only its text distinguishes an
-/// unknown route from an unknown name.
+/// Whether a `not_found` means that the server's URL is wrong.
 fn is_no_route(error: &Error) -> bool {
-    error
-        .problem()
-        .is_some_and(|problem| problem.detail.starts_with("there is nothing at this address"))
+    error.problem().is_some_and(|problem| problem.reason.as_deref() == Some(Problem::NO_ROUTE))
 }
 
 pub(super) fn not_found(detail: String) -> Failure {
@@ -182,10 +179,8 @@ mod tests {
 
     #[test]
     fn a_wrong_url_is_not_taken_for_an_unknown_name() {
-        let found = |detail: &'static str| {
-            if_found::<()>(Err(Error::from(Problem::new(404, Code::NotFound, detail))))
-        };
-        assert_eq!(found("there is no binding `b`"), Ok(None));
-        assert!(found("there is nothing at this address").is_err());
+        let problem = Problem::new(404, Code::NotFound, "any words");
+        assert_eq!(if_found::<()>(Err(problem.clone().into())), Ok(None));
+        assert!(if_found::<()>(Err(problem.with_reason(Problem::NO_ROUTE).into())).is_err());
     }
 }

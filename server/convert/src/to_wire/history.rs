@@ -173,7 +173,8 @@ pub fn ended_word(how: command::EndedHow) -> api::EndedHow {
 
 /// The target of a change of the catalog, without the rule of a binding.
 fn public_target(action: &str, target: &str) -> String {
-    BindingChange::read(action, target).map_or_else(|| target.to_owned(), BindingChange::without_rule)
+    BindingChange::read(action, target)
+        .map_or_else(|| target.to_owned(), BindingChange::without_rule)
 }
 
 fn changed_binding(action: &Action) -> Option<api::ChangedBinding> {
