@@ -89,7 +89,7 @@ impl Node {
     ) -> Result<AtRevision<FeedPage>, Failure> {
         let (newest_ms, revision, cluster) = {
             let table = self.table();
-            (table.at_ms(), table.revision(), table.cluster().map_or(0, |id| id.0 as u32))
+            (table.at_ms(), table.revision(), table.cluster().map_or(0, |id| (id.0 >> 96) as u32))
         };
         let Stretch { records, is_last, lost_until_ms } =
             self.read_history(move |history| history.feed(after, newest_ms, limit)).await?;

@@ -47,10 +47,10 @@ pub struct AuditRecord<'a> {
     /// in the records of releases up to 0.7.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rule: Option<Cow<'a, str>>,
-    /// What the action has set, or would have set if its `result` is not `done`: for example, all
-    /// settings of a domain, or a credential without its secret. A binding has `rule` instead.
-    /// Below command version 9, only a domain's `queue_max` and a pause's `token_floor` are
-    /// recorded.
+    /// The values that the action has set, or would have set if its `result` is not `done`: for
+    /// example, all settings of a domain, or a credential without its secret. A binding has `rule`
+    /// instead. Below command version 9, only a domain's `queue_max` and a pause's `token_floor`
+    /// are recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Map<String, Value>")]
     pub settings: Option<Value>,

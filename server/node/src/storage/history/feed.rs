@@ -41,7 +41,7 @@ pub struct FeedCursor {
     pub(crate) place: Place,
     /// The end of the gap that this position lies in, or 0. The reader has been told of that gap.
     pub(crate) gap_until_ms: u64,
-    /// A part of the id of the cluster that made the cursor. A restore changes that id.
+    /// The first bits of the id of the cluster that made the cursor. A restore changes that id.
     pub(crate) cluster: u32,
 }
 

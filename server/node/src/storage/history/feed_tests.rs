@@ -27,7 +27,7 @@ fn push(history: &History, index: u64, (at_ms, place): Position) {
 
 /// Reads to the end, and returns the positions and the stamp up to which records may be missing.
 fn read(history: &History, at: &mut FeedCursor, end_ms: u64, limit: usize) -> (Vec<Position>, u64) {
-    let mut all = Vec::new();
+    let (mut all, mut lost_until_ms) = (Vec::new(), 0);
     loop {
         let stretch = history.feed(*at, end_ms, limit).expect("readable");
         assert!(stretch.records.len() <= limit);
@@ -35,8 +35,9 @@ fn read(history: &History, at: &mut FeedCursor, end_ms: u64, limit: usize) -> (V
             all.push((at_ms, place));
             *at = at.moved_to(at_ms, place);
         }
+        lost_until_ms = stretch.lost_until_ms.max(lost_until_ms);
         if stretch.is_last {
-            return (all, stretch.lost_until_ms);
+            return (all, lost_until_ms);
         }
     }
 }

@@ -142,14 +142,15 @@ fn long_rules_and_settings_end_a_page_of_the_audit_and_are_no_part_of_a_period()
         target: target.into(),
     };
     let mut record = samples::audit_records().remove(0);
-    record.order.action = bound(&format!("b\n{}", "r".repeat(200 << 10)));
+    let short = "b (revision 1: shadow cel@1 on **)";
+    record.order.action = bound(&format!("{short}\n{}", "r".repeat(200 << 10)));
     record.order.settings = Some("s".repeat(200 << 10).into());
     for revision in 1..=5_u64 {
         let audit = Audited { revision, at_ms: revision, record: Arc::new(record.clone()) };
         history.push(Effects { audits: vec![audit], ..effects(revision, revision) }, revision);
     }
     let period = history.audit_of(&(0..9), 9).expect("readable");
-    assert_eq!(period.iter().filter(|it| it.record.order.action == bound("b")).count(), 5);
+    assert_eq!(period.iter().filter(|it| it.record.order.action == bound(short)).count(), 5);
     assert!(period.iter().all(|it| it.record.order.settings.is_none()));
     for (before, limit, expected, is_cut) in
         [(None, 9, &[5, 4, 3][..], true), (Some(3), 2, &[2, 1], false), (Some(3), 1, &[2], true)]
