@@ -76,10 +76,10 @@ pub(super) async fn export(service: &Service) -> Result<(), Failure> {
     let caller = whoami(service).await?;
     let all = service.client.bindings().all().await?;
     let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| is_own(one, &caller));
-    warn_of_omitted("bindings", others.iter().map(|one| &*one.name).collect());
+    warn_of_omitted("bindings", "exported", others.iter().map(|one| &*one.name).collect());
     let mut domains = service.client.domains().all().await?;
     if !has_own_domains(&caller) {
-        warn_of_omitted("domains", domains.iter().map(|one| &*one.domain).collect());
+        warn_of_omitted("domains", "exported", domains.iter().map(|one| &*one.domain).collect());
         domains.clear();
     }
     let domains = domains.iter().map(|one| (one.domain.to_string(), one.into())).collect();
@@ -98,10 +98,10 @@ pub(super) async fn export(service: &Service) -> Result<(), Failure> {
     service.output.show(&file, |_| text.trim_end())
 }
 
-fn warn_of_omitted(what: &str, names: Vec<&str>) {
+fn warn_of_omitted(what: &str, done: &str, names: Vec<&str>) {
     if !names.is_empty() {
         crate::notice::warning(&format!(
-            "these {what} were not exported because you lack permission to change them: {}",
+            "these {what} were not {done} because you lack permission to change them: {}",
             names.join(", ")
         ));
     }
@@ -193,7 +193,12 @@ async fn plan(given: &Apply, service: &Service) -> Result<Plan, Failure> {
     let mut bindings = check_all(given, declared, &all, service).await?;
     bindings.retain(|step| !step.differences.is_empty());
     let is_declared = |name: &str| declared.iter().any(|one| one.name == name);
-    let extra = all.iter().filter(|one| is_own(one, &caller) && !is_declared(&one.name));
+    let undeclared = all.iter().filter(|one| !is_declared(&one.name));
+    let foreign = undeclared.clone().filter(|one| !is_own(one, &caller));
+    if given.check && given.prune {
+        warn_of_omitted("bindings", "checked", foreign.map(|one| &*one.name).collect());
+    }
+    let extra = undeclared.filter(|one| is_own(one, &caller));
     let mut kept = Vec::new();
     if given.prune {
         bindings.extend(extra.map(|one| step(&one.name, Some(one), None)));
@@ -218,7 +223,7 @@ impl Plan {
             return Some(format!("binding `{}`", step.binding));
         }
         let step = self.domains.first().filter(|_| caller.role != Role::Admin)?;
-        Some(format!("domain `{}`", step.domain))
+        Some(format!("domain `{}`, which needs an admin", step.domain))
     }
 }
 

@@ -188,6 +188,10 @@ fn an_operator_applies_only_a_file_that_changes_no_domain() {
     operator.apply(&file, &[], 0);
     let exported = operator.export();
     assert!(exported.contains("short") && !exported.contains("domains"), "{exported}");
+
+    User::admin(&server).apply(&BINDING.replace("short", "stray"), &[], 0);
+    let said = operator.apply(&exported, CHECK_ALL, 0);
+    assert!(said.contains("not checked") && said.contains("stray"), "{said}");
 }
 
 #[test]
