@@ -14,10 +14,11 @@ It prints up to the present, and exits. Each line has a `cursor` and a `kind`:
   mark   no further record will come for the time up to `to`
 
 To resume, on any node, give the cursor of the last line that you have stored.
+The manual has loaders that also survive a crash or a full disk.
 
 Example:
   leasehold feed > feed.jsonl
-  leasehold feed --after \"$(tail -n 1 feed.jsonl | jq -r .cursor)\" >> feed.jsonl";
+  last=$(tail -n 1 feed.jsonl | jq -er .cursor) && leasehold feed --after \"$last\" >> feed.jsonl";
 
 /// Print the ended grants and audit records as JSON lines, oldest first
 #[derive(Debug, clap::Args)]
