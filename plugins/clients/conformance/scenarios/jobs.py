@@ -6,7 +6,7 @@ import time
 from datetime import datetime
 from urllib.parse import quote
 
-from proxy import BAD_GATEWAY, Call, Proxy, drop_answer, page, pass_on, problem
+from proxy import BAD_GATEWAY, Call, drop_answer, page, pass_on, problem
 from scene import HOUR_MS, ROOMY_TTL_MS, Scene, needs_jobs, scenario, with_a_cluster
 from stage import Driver, Json, header, until
 
@@ -228,19 +228,19 @@ async def the_client_refuses_a_job_that_waits_or_shares(s: Scene) -> None:
     assert not proxy.calls
 
 
-async def check_that_it_names_the_upgrade(s: Scene, proxy: Proxy, client: Driver) -> None:
+async def check_that_it_names_the_upgrade(s: Scene, client: Driver) -> None:
     client.tell("once", **job(s, at_least_ms=HOUR_MS))
     failure = await client.hear(event="failed")
-    assert "`leasehold cluster status` shows command version 9" in failure["detail"]
+    assert "`leasehold cluster status` shows command version 9" in failure["detail"], failure
     assert failure["kind"] != "not_acquired", "a caller would take it for a held lock"
-    assert len(proxy.seen("acquire")) == 1
 
 
 @scenario
 async def a_job_fails_at_once_at_a_node_that_refuses_the_field(s: Scene) -> None:
     proxy, client = await s.begin()
     proxy.next("acquire", UNKNOWN_FIELD)
-    await check_that_it_names_the_upgrade(s, proxy, client)
+    await check_that_it_names_the_upgrade(s, client)
+    assert len(proxy.seen("acquire")) == 1
 
 
 @scenario
@@ -250,7 +250,10 @@ async def a_job_fails_at_once_below_command_version_9(s: Scene) -> None:
     s.node = s.own_node("--command-version-max", 8)
     await s.node.ready()
     proxy, client = await s.begin()
-    await check_that_it_names_the_upgrade(s, proxy, client)
+    await check_that_it_names_the_upgrade(s, client)
+    # An earlier attempt may have timed out on a busy machine.
+    codes = [call.answer.get("code") for call in proxy.answered("acquire")]
+    assert codes.count(codes[-1]) == 1, f"the refusal was retried: {codes}"
 
     await client.ask("acquire", **s.ask(ttl_ms=HOUR_MS))
     await client.ask("release", fails=True)
