@@ -24,6 +24,11 @@ fn cycle(client: &mut Client, resource: &str) -> u64 {
     token
 }
 
+fn gauge(client: &mut Client) -> Option<u64> {
+    let page = text(&client.get("/metrics").body);
+    page.lines().find_map(|line| line.strip_prefix(GAUGE)?.trim().parse().ok())
+}
+
 /// Takes locks, and returns the releases of them with the highest token first.
 fn falling_releases(client: &mut Client, count: usize) -> Vec<Value> {
     let name = |nth: usize| format!("busy/{nth}");
@@ -214,7 +219,7 @@ fn a_trim_by_count_is_a_gap_only_for_a_loader_that_had_not_come_so_far() {
     const ROUND: usize = 8;
     let mut server = configured().flag("--history-max", 2 * ROUND).start();
     let mut client = server.client();
-    assert_eq!(client.metric(GAUGE), 0);
+    assert_eq!(gauge(&mut client), None);
     cycle(&mut client, "first");
     let late = client.feed("", PAGE);
     // This audit record and this grant of the reserve remain within the gap.
@@ -248,7 +253,9 @@ fn a_trim_by_count_is_a_gap_only_for_a_loader_that_had_not_come_so_far() {
     assert_eq!(records(&first_load), records(&items));
 
     let Time(to_ms) = gap["to"].as_str().and_then(Time::read).expect("a time");
-    eventually("the gauge names the gap's end", || client.metric(GAUGE) == to_ms.div_ceil(1_000));
+    eventually("the gauge names the gap's end", || {
+        gauge(&mut client) == Some(to_ms.div_ceil(1_000))
+    });
 }
 
 #[test]
@@ -323,7 +330,7 @@ fn a_restore_is_a_gap_for_every_loader() {
     old.retain(|record| !wanted.contains(record));
     wanted.extend(old);
     assert_gap_and_rest(&mut client, &items, &wanted);
-    eventually("the gauge has risen", || client.metric(GAUGE) > 0);
+    eventually("the gauge is exported", || gauge(&mut client).is_some());
 }
 
 #[test]

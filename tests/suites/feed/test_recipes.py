@@ -290,8 +290,7 @@ def test_the_alert_fires_while_the_history_is_short(service: Service, tmp_path: 
 
     def read_gauge() -> float:
         lines = get(f"{service.url}/metrics")[1].splitlines()
-        (value,) = [line.split()[1] for line in lines if line.startswith(f"{gauge} ")]
-        return float(value)
+        return sum(float(line.split()[1]) for line in lines if line.startswith(f"{gauge} "))
 
     assert read_gauge() == 0
     service.work(200)

@@ -64,7 +64,10 @@ impl Gauges {
         set(&metrics.history_max_bytes, self.history.max_bytes().unwrap_or(0));
         set(&metrics.history_reserve_records, self.history.reserved());
         let since_ms = date_of(self.history.complete_since_ms()).min(runtime::wall_clock_ms());
-        set(&metrics.history_complete_since, since_ms.div_ceil(1_000));
+        if since_ms > 0 {
+            let since = metrics.history_complete_since.with_label_values::<&str>(&[]);
+            set(&since, since_ms.div_ceil(1_000));
+        }
         if let Ok(records) = self.history.len() {
             set(&metrics.history_records, records);
         }

@@ -119,9 +119,9 @@ declare_metrics! {
             "Ended grants on record"),
         pub(crate) history_reserve_records: IntGauge = gauge("leasehold_history_reserve_records",
             "Ended grants in the history's reserve"),
-        pub(crate) history_complete_since: IntGauge = gauge(
+        pub(crate) history_complete_since: IntGaugeVec = gauges(
             "leasehold_history_complete_since_timestamp_seconds",
-            "Time since which every ended grant is on record"),
+            "Time since which every ended grant is on record; absent until one is missing", &[]),
         pub(crate) history_max_bytes: IntGauge = gauge("leasehold_history_max_bytes",
             "Disk budget for ended grants and events; 0 without one"),
         pub(crate) snapshot_bytes: IntGauge = gauge("leasehold_snapshot_bytes",

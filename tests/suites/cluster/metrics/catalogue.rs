@@ -4,7 +4,7 @@ use super::{RESOURCES, await_role, parse, reference, scrape, text};
 use crate::nodes;
 use crate::policies::await_ready;
 use leasehold_harness::process::clean_command;
-use leasehold_harness::{Server, ask, eventually, guest, json, leasehold_bin, with};
+use leasehold_harness::{Server, ask, churn, eventually, guest, json, leasehold_bin, with};
 use tempfile::TempDir;
 
 /// Only a node with TLS and `--auth transitional` exports all metrics of access.
@@ -61,6 +61,18 @@ fn scrape_of_troubled_jobs() -> String {
     text(&mut client, "/metrics")
 }
 
+/// One metric exists only after the history has been trimmed, which a node does when it stops.
+fn scrape_of_a_trimmed_history() -> String {
+    let mut server = Server::builder(leasehold_bin()).flag("--history-max", 16).start();
+    churn::bulk(&[server.addr()], "busy", 200);
+    server.stop_and_restart();
+    let mut client = server.client();
+    eventually("it is exported", || {
+        scrape(&mut client).contains_key("leasehold_history_complete_since_timestamp_seconds")
+    });
+    text(&mut client, "/metrics")
+}
+
 #[test]
 fn a_leader_exports_what_the_manual_lists_and_all_that_was_released() {
     let cluster = nodes().flag("--memory-max-bytes", 1 << 30).start(3);
@@ -77,8 +89,12 @@ fn a_leader_exports_what_the_manual_lists_and_all_that_was_released() {
     });
     let page = text(&mut client, "/metrics") + &text(&mut client, RESOURCES);
 
-    let rare =
-        [scrape_of_a_node_in_transition(), scrape_of_slow_holders(), scrape_of_troubled_jobs()];
+    let rare = [
+        scrape_of_a_node_in_transition(),
+        scrape_of_slow_holders(),
+        scrape_of_troubled_jobs(),
+        scrape_of_a_trimmed_history(),
+    ];
     reference::check(&(rare.concat() + &page));
 
     let series = parse(&page);
