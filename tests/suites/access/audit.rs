@@ -36,7 +36,7 @@ fn requests(route: &str, issuer: &str) -> Option<Vec<Value>> {
             json!({"role": "client", "principal": "p", "scopes": ["a/"], "read_scopes": ["b/"], "sha256": HASH}),
             json!({"role": "viewer", "certificate_name": "job.example.com"}),
             json!({"role": "viewer", "jwt_subject": "job", "issuer": issuer}),
-            json!({"role": "viewer", "claims": ["team=pay", "stage=live"]}),
+            json!({"role": "viewer", "claims": ["stage=live", "team=pay"]}),
         ],
         // The tests below check these two. A rollback is recorded as the binding that it restores.
         "upload-policy" | "upload-named-policy" | "rollback-binding" => return None,
