@@ -217,7 +217,7 @@ def fit_query(path, query):
         # A period, or an outcome, is another question.
         for name in ("from", "to", "how"):
             query.pop(name, None)
-    if path.endswith("/grants"):
+    if path.endswith(("/grants", "/audit")):
         for name in ("at", "from", "to"):
             if not "1971" <= str(query.get(name, "2000"))[:4] <= "2025":
                 # Only the past is known.
