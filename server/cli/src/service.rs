@@ -257,6 +257,15 @@ impl Service {
         parse(self.client.get(path, &query).await)
     }
 
+    /// Like [`Self::get`], but keeps no raw copy, which would cost a second pass over a large page.
+    pub(crate) async fn get_parsed<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: &[(&str, &str)],
+    ) -> Result<T, Failure> {
+        Ok(self.client.get(path, query).await?.value)
+    }
+
     /// Posts an idempotent request.
     pub(crate) async fn post<T: DeserializeOwned>(
         &self,

@@ -30,12 +30,12 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(given: &Args, service: &Service) -> Result<(), Failure> {
-    let mut cursor = given.after.clone();
+    let mut cursor = given.after.clone().unwrap_or_default();
     loop {
-        let query = [("cursor", cursor.as_deref()), ("limit", Some("1000"))];
-        let page = service.get::<Page<'static, Box<RawValue>>>("/v1/feed", &query).await?.value;
+        let query = [("cursor", cursor.as_str()), ("limit", "1000")];
+        let page: Page<'static, Box<RawValue>> = service.get_parsed("/v1/feed", &query).await?;
         output::part(&String::from_iter(page.items.iter().flat_map(|item| [item.get(), "\n"])))?;
         let Some(next) = page.next_cursor else { return Ok(()) };
-        cursor = Some(next.into_owned());
+        cursor = next.into_owned();
     }
 }

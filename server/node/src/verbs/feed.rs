@@ -12,10 +12,10 @@ use std::time::Duration;
 
 /// The time after which a log entry gets a new stamp, even while stamps advance at half speed.
 const NEXT_STAMP: Duration = Duration::from_millis(2);
-/// While locks change, a reader of the feed rests this many times as long as its page took to read.
-/// It would otherwise take a whole core from them.
-const REST_TIMES: u32 = 4;
-const REST_MAX: Duration = Duration::from_millis(100);
+/// While locks change, a reader of the feed rests for one step after this many records. It would
+/// otherwise take a whole core from them.
+const RECORDS_PER_STEP: usize = 100;
+const REST_STEP: Duration = Duration::from_millis(10);
 
 /// An item of the feed.
 #[derive(Debug, Clone)]
@@ -58,7 +58,6 @@ impl Node {
         if self.is_behind(after) {
             return Ok(None);
         }
-        let began = runtime::now();
         let mut page = self.read_feed(after, limit).await?;
         // A full disk's reserve is for releases.
         if page.value.is_last && !self.inner.leader.reserve.refuses() {
@@ -68,9 +67,22 @@ impl Node {
             let _ = self.batcher().commit(Class::Background, STAMP_ONLY, None).await;
             page = self.read_feed(after, limit).await?;
         } else if self.revision() > page.revision {
-            runtime::sleep(REST_MAX.min(runtime::since(began) * REST_TIMES)).await;
+            self.rest_after(page.value.items.len()).await;
         }
         Ok(Some(page))
+    }
+
+    /// Ends early once the cluster has made half as many grants as the page has records, so that
+    /// the reader of a busy cluster still catches up.
+    async fn rest_after(&self, records: usize) {
+        let last_token = || self.table().last_token().0;
+        let enough = last_token() + records as u64 / 2;
+        for _ in 0..records / RECORDS_PER_STEP {
+            if last_token() >= enough {
+                break;
+            }
+            runtime::sleep(REST_STEP).await;
+        }
     }
 
     fn is_behind(&self, cursor: FeedCursor) -> bool {
