@@ -176,8 +176,14 @@ test("an edit keeps odd settings and what was typed, and a concurrent change", a
   await shows(page, "Mode enforce → shadow");
   await assertAccessible(page);
   assert.equal((await stored()).revision, 2);
+  assert.equal(await field(page, "Principals").inputValue(), "ops, sre");
 
-  await submit(page, "Save binding");
+  const [again] = await Promise.all([
+    page.context().waitForEvent("page"),
+    page.getByRole("link", { name: "Edit it in a new tab" }).click(),
+  ]);
+  await again.waitForLoadState();
+  await submit(again, "Save binding", { Principals: "ops, sre", Reason: "add ops" });
   const { settings, mode, on_failure } = await stored();
   assert.deepEqual(settings, { clients, principals: ["ops", "sre"] });
   assert.deepEqual([mode, on_failure], ["shadow", "open"]);

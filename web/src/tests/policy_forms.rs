@@ -196,42 +196,40 @@ fn long_rules_end_a_part_of_the_audit_export() {
 }
 
 #[test]
-fn a_conflict_shows_the_other_change_and_keeps_it() {
-    let theirs =
-        json!({"mode": "enforce", "pattern": "pay/eu/**", "settings": {"rules": ["a", "c"]}});
+fn a_conflict_shows_both_edits_and_never_brings_a_replaced_rule_back() {
+    let theirs = json!({"mode": "enforce", "pattern": "pay/eu/**", "settings": {"rules": ["c"]}});
     let api = api(binding(&theirs), json!(Backtested::default()));
     let mine = [
         ("seen", "1"),
         ("pattern", "pay/**"),
-        ("mode", "shadow"),
-        ("except", "pay/eu/test/**"),
-        ("rule-1", "b"),
-        ("set.rules", "b"),
+        ("rule-1", "a"),
+        ("message-1", "my edit"),
+        ("set.rules", "a"),
+        ("except", "pay/test/**"),
         ("reason", "my reason"),
     ];
     for (address, kept) in [
-        ("bind?", [r#"value="b, c""#, r#"value="enforce" selected"#]),
-        ("rules?", [">c</textarea>", "Save and enforce"]),
-        ("rules?check=1&", [">c</textarea>", ">b</textarea>"]),
+        ("bind?", r#"value="a""#),
+        ("rules?", r#"value="my edit""#),
+        ("rules?check=1&", ">a</textarea>"),
     ] {
         let page = visit(form(&format!("{address}binding=pay"), &mine), &api);
         assert_says(
             &page,
             "ana changed the binding while this form was open Mode shadow → enforce",
         );
-        let values =
-            ["pay/eu/**", "pay/eu/test/**", "my reason"].map(|it| format!("value=\"{it}\""));
-        for part in values.iter().map(String::as_str).chain(kept).chain([r#""seen" value="2""#]) {
+        assert_says(&page, "rules a → c");
+        for part in [kept, r#"value="pay/test/**""#, "my reason", r#""seen" value="1""#] {
             assert!(page.body.contains(part), "{address}: no {part}");
         }
+        assert!(!page.body.contains(r#"<button class="primary">"#), "{address}");
+        let (name, _) = address.split_once('?').expect("a query");
+        let again = page.links().find(|link| *link == format!("{name}?binding=pay"));
+        assert!(visit(get(again.expect("a link")), &api).body.contains(r#""seen" value="2""#));
     }
     let page = visit(form("mode?name=pay&mode=off", &[("seen", "1"), ("reason", "why")]), &api);
     assert_says(&page, "Nothing was saved Somebody changed the binding");
     assert_says(&page, "Pattern pay/** → pay/eu/**");
-
-    // This form could not be merged, so it must still not replace revision 2.
-    let page = visit(form("bind?binding=pay&order=x", &mine), &api);
-    assert!(page.status == 400 && page.body.contains(r#""seen" value="1""#));
 }
 
 #[test]

@@ -90,15 +90,12 @@ struct Bind<'a> {
     back: Link,
 }
 
-/// The form that creates or edits a binding. If saving fails, the form comes back with the
-/// visitor's edit, merged with any change that somebody else has made meanwhile.
+/// The form that creates or edits a binding.
 pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
-    let mut subject = Subject::read(cx).await?;
-    if let Some(rule) = subject.run_if_posted(cx, async { typed(cx, &subject) }).await {
-        if let Some(name) = cx.run_if_posted(save(cx, &rule)).await {
-            return cx.done(link("binding").with("name", name), Notice::Bound);
-        }
-        subject = subject.edited(cx, rule).await?;
+    let subject = Subject::read(cx).await?;
+    let saved = async { save(cx, &typed(cx, &subject)?).await };
+    if let Some(name) = subject.run_if_posted(cx, saved).await {
+        return cx.done(link("binding").with("name", name), Notice::Bound);
     }
     let back = match &subject.binding {
         Some(binding) => link("binding").with("name", &binding.name),

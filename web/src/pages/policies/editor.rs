@@ -23,22 +23,16 @@ struct Editor<'a> {
 }
 
 pub(crate) async fn editor(cx: &Context<'_>) -> Reply {
-    let mut subject = Subject::read_or(cx, Some(POLICY)).await?;
+    let subject = Subject::read_or(cx, Some(POLICY)).await?;
     let mut rules =
         if cx.is_post() { Rules::typed(cx) } else { Rules::stored(&subject.rule.settings) };
     let mut report = None;
     let typed = async { subject.typed(cx, rules.applied_to(subject.rule.settings.clone())?) };
     if let Some(rule) = subject.run_if_posted(cx, typed).await {
-        let is_check = cx.has_any(&["check"]);
-        if !is_check && let Some(name) = cx.run_if_posted(save(cx, &rule)).await {
+        if cx.has_any(&["check"]) {
+            report = cx.run_if_posted(replay(cx, &subject, &rule)).await;
+        } else if let Some(name) = cx.run_if_posted(save(cx, &rule)).await {
             return cx.done(link("binding").with("name", name), Notice::Bound);
-        }
-        // Nothing was saved. The form comes back with the visitor's edit, merged with any change
-        // that somebody else has made to the binding meanwhile.
-        subject = subject.edited(cx, rule).await?;
-        rules = Rules::stored(&subject.rule.settings);
-        if is_check {
-            report = cx.run_if_posted(replay(cx, &subject, &subject.rule)).await;
         }
     }
     if let Some(failure) = cx.failure() {

@@ -6,7 +6,6 @@
 
 /// The message about a mistake, and the line of source in which it lies. The line is split into the
 /// text before the mistake, the character to mark, and the text after it.
-#[derive(PartialEq)]
 pub(super) struct Mistake {
     pub(super) sentence: String,
     pub(super) before: String,

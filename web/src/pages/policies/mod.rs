@@ -17,7 +17,6 @@ mod editor;
 mod fields;
 mod history;
 mod input;
-mod merge;
 mod mistakes;
 mod rules;
 mod subject;

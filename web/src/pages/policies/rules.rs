@@ -18,7 +18,7 @@ const RULES_MAX: usize = 16;
 /// The settings that the editor shows and writes.
 const KEYS: [&str; 5] = ["rules", "messages", "message_expressions", "not_before", "max_ttl"];
 
-#[derive(Default, PartialEq)]
+#[derive(Default)]
 pub(super) struct Expression {
     pub(super) source: String,
     pub(super) mistakes: Vec<Mistake>,
@@ -31,7 +31,7 @@ impl Expression {
     }
 }
 
-#[derive(Default, PartialEq)]
+#[derive(Default)]
 pub(super) struct Rule {
     pub(super) condition: Expression,
     pub(super) message: String,
@@ -82,9 +82,7 @@ impl Rules {
     /// Reads the rules from the posted form. Empty rows are dropped, so that the form numbers the
     /// rules as the policy's error messages do.
     pub(super) fn typed(cx: &Context<'_>) -> Self {
-        // After a merge of two edits, the form can have up to twice as many rules as the policy
-        // accepts. All are read, so that the visitor gets an error instead of silently losing some.
-        let rows = (1..=2 * RULES_MAX).map(|number| Rule {
+        let rows = (1..=RULES_MAX).map(|number| Rule {
             condition: Expression::new(cx.value(&format!("rule-{number}"))),
             message: cx.value(&format!("message-{number}")).to_owned(),
             computed: Expression::new(cx.value(&format!("computed-{number}"))),

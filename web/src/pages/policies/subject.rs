@@ -6,22 +6,19 @@
 //! Each version describes the settings that it takes, and the form has a field `set.KEY` for each.
 //!
 //! Somebody else may change the binding while the form is open. The hidden field `seen` therefore
-//! holds the number of the revision that the form is based on. If the binding has a newer one,
-//! `Subject::edited` merges both changes, and the form shows the result before it is saved.
+//! holds the number of the revision that the form is based on. If the binding has a newer one, the
+//! form keeps what was typed and shows the other change, but cannot be saved. The two edits are not
+//! merged, because a merge cannot tell an edited rule from a new one.
 
-use super::changes::{is_changed_meanwhile, revision};
-use super::{all_policies, binding_path, builtin_policies, fields, merge, policy_path};
+use super::changes::is_changed_meanwhile;
+use super::{all_policies, binding_path, builtin_policies, fields, policy_path};
 use crate::pages::prelude::*;
 
 pub(super) struct Subject {
     /// The stored binding that the form was opened for, if any.
     pub(super) binding: Option<api::Binding>,
-    /// The content of the binding: as it is stored, as the visitor has edited it, or the defaults
-    /// for a new one.
+    /// The content of the stored binding, or the defaults for a new one.
     pub(super) rule: api::SetBinding,
-    /// Whether somebody else's change has been merged into `rule`. The fields then show `rule`, and
-    /// not the values that the browser sent.
-    pub(super) is_merged: bool,
     pub(super) policy: api::Policy,
     pub(super) version: u64,
     pub(super) summary: String,
@@ -55,18 +52,6 @@ impl Subject {
             (rule.policy, rule.version, rule.settings) = (name.into(), None, api::Settings::new());
         }
         rule.version = cx.number("switch")?.or(cx.number("version")?).or(rule.version);
-        let mut subject = Self::of(cx, binding, rule).await?;
-        for (setting, text) in &mut subject.fields {
-            *text = cx.value_or(&format!("set.{}", setting.key), &text);
-        }
-        Ok(subject)
-    }
-
-    async fn of(
-        cx: &Context<'_>,
-        binding: Option<api::Binding>,
-        mut rule: api::SetBinding,
-    ) -> Block<Self> {
         let (policy, chosen) = find_version(cx, &rule.policy, rule.version).await?;
         let (version, is_large) = (chosen.version, chosen.tier == api::Tier::Large);
         rule.version = Some(version);
@@ -82,10 +67,11 @@ impl Subject {
         }
         let fields = settings.into_iter().map(|setting| {
             let text = rule.settings.get(&setting.key).map(fields::show).unwrap_or_default();
+            let text = cx.value_or(&format!("set.{}", setting.key), text);
             (setting, text)
         });
         let fields = fields.collect();
-        Ok(Self { binding, rule, is_merged: false, policy, version, summary, is_large, fields })
+        Ok(Self { binding, rule, policy, version, summary, is_large, fields })
     }
 
     /// As [`Context::run_if_posted`], but does nothing if the visitor has only switched to another
@@ -125,22 +111,15 @@ impl Subject {
         Ok(rule)
     }
 
-    /// Makes the visitor's unsaved edit `mine` the content of the form. If somebody else has
-    /// changed the binding since the form was opened, both changes are merged.
-    pub(super) async fn edited(self, cx: &Context<'_>, mine: api::SetBinding) -> Block<Self> {
-        let Some(binding) = self.binding.as_ref().filter(|it| is_changed_meanwhile(cx, it)) else {
-            return Ok(Self { rule: mine, ..self });
-        };
-        let base = revision(cx, binding, "seen").unwrap_or(&binding.current).clone();
-        let rule = merge::bindings(&base.into(), &mine, &binding.current.clone().into());
-        Ok(Self { is_merged: true, ..Self::of(cx, self.binding, rule).await? })
+    /// Whether the binding has changed since the form was opened.
+    pub(super) fn is_outdated(&self, cx: &Context<'_>) -> bool {
+        self.binding.as_ref().is_some_and(|binding| is_changed_meanwhile(cx, binding))
     }
 
     /// The value of the hidden field `seen`, which is the revision that saving may replace. It
-    /// advances to the current revision only after a merge. Otherwise the next Save would overwrite
-    /// a change that the form does not contain.
+    /// never advances, or the next Save would overwrite a change that the form does not contain.
     pub(super) fn seen(&self, cx: &Context<'_>) -> Option<u64> {
-        let sent = cx.number("seen").ok().flatten().filter(|_| !self.is_merged);
+        let sent = cx.number("seen").ok().flatten();
         self.binding.as_ref().map(|binding| sent.unwrap_or(binding.current.revision))
     }
 
