@@ -9,7 +9,7 @@ mod template;
 mod update;
 
 pub use template::{LANGUAGES, project};
-pub use update::{EARLIER_EDITIONS, replaces, update, update_of};
+pub use update::{EARLIER_EDITIONS, is_edition, replaces, update, update_of};
 
 /// Version 0.1.0 of the interface that a policy implements, in WIT (the interface language of
 /// WebAssembly components).

@@ -54,6 +54,14 @@ pub fn replaces(name: &str, found: &str, pinned: &str) -> bool {
     editions.skip_while(|digest| *digest != pinned).skip(1).any(|digest| digest == found)
 }
 
+/// Whether the file with this digest is this release's edition of the built-in policy `name`, or a
+/// compatible earlier one.
+#[must_use]
+pub fn is_edition(name: &str, sha256: &str) -> bool {
+    OWN.get(name).is_some_and(|(own, _)| own == sha256)
+        || EARLIER_EDITIONS.contains(&(name, sha256))
+}
+
 fn number(about: &PolicyAbout) -> Vec<u64> {
     about.version.split('.').map_while(|part| part.parse().ok()).collect()
 }

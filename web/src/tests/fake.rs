@@ -33,6 +33,7 @@ static SCHEMAS: LazyLock<Map<String, Value>> = LazyLock::new(|| {
         ("clients", of.answer::<Page<'_, api::ClientSummary<'_>>>()),
         ("cluster", of.answer::<api::Cluster<'_>>()),
         ("credentials", of.answer::<Page<'_, api::Credential>>()),
+        ("domain-states", of.answer::<api::DomainStates>()),
         ("domains", of.answer::<Page<'_, api::Domain<'_>>>()),
         ("domains/*", of.answer::<api::Domain<'_>>()),
         ("gate", of.answer::<api::Gate>()),
@@ -113,6 +114,23 @@ fn fill(schema: &Value, text: &str, pick: &mut dyn FnMut(usize) -> usize) -> Val
 
 pub(super) fn answer(body: &Value) -> Response {
     Response::new(200, "application/json", body.to_string())
+}
+
+/// Answers as `api` does, but lets `edit` change the body of the answer for `path`.
+pub(super) fn edited(
+    api: impl Fn(&Request) -> Response,
+    path: &'static str,
+    edit: impl Fn(&mut Value),
+) -> impl Fn(&Request) -> Response {
+    move |call| {
+        let response = api(call);
+        if call.path != path {
+            return response;
+        }
+        let mut body = serde_json::from_slice(&response.body).expect("JSON");
+        edit(&mut body);
+        answer(&body)
+    }
 }
 
 pub(super) fn problem(status: u16, code: Code) -> Response {

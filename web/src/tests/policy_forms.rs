@@ -1,6 +1,6 @@
 //! The forms of policies and bindings: trials, conflicts, versions, and forms that are sent twice.
 
-use super::fake::{Visit, answer, form, get, multipart, problem, sample, unescape, visit};
+use super::fake::{Visit, answer, edited, form, get, multipart, problem, sample, unescape, visit};
 use crate::{Request, Response};
 use leasehold_wire::api::{Backtested, Code, Problem, Time};
 use serde_json::{Value, json};
@@ -67,6 +67,13 @@ fn api(binding: Value, result: Value) -> impl Fn(&Request) -> Response {
     }
 }
 
+fn as_team(api: impl Fn(&Request) -> Response) -> impl Fn(&Request) -> Response {
+    edited(api, "/v1/whoami", |caller| {
+        caller["role"] = json!("operator");
+        caller["scopes"] = json!(["pay/"]);
+    })
+}
+
 fn sent(page: &Visit) -> Value {
     assert_eq!(page.writes().len(), 1);
     serde_json::from_slice(&page.writes()[0].body).expect("JSON")
@@ -113,7 +120,25 @@ fn the_printed_case_is_the_posted_request_with_its_outcome() {
     expected["expect"] = json!({"verdict": "deny", "code": "rule_1_error"});
     assert_eq!(expected["settings"], json!({"rules": ["b"]}));
     assert_eq!(serde_json::from_str::<Value>(&unescape(printed)).ok(), Some(json!([expected])));
-    assert_says(&page, "pull cel@2 cel-2.wasm leasehold policy test cel-2.wasm --cases cases.json");
+    assert_says(
+        &page,
+        "pull cel@2 cel-2.wasm --server http://127.0.0.1:7070 leasehold policy test cel-2.wasm --cases",
+    );
+}
+
+#[test]
+fn a_team_is_shown_no_command_that_it_cannot_run() {
+    let mut editions = leasehold_builtin_policies::EARLIER_EDITIONS.into_iter();
+    let (_, built_in) = editions.find(|(name, _)| *name == "cel").expect("an edition");
+    for (sha256, command) in [(built_in, "test cel --cases"), ("own", "test cel-2.wasm --cases")] {
+        let api = api(binding(&json!({})), tested(&json!({"verdict": "allow"})));
+        let api = edited(as_team(api), "/v1/policies", |page| {
+            page["items"][0]["versions"][0]["sha256"] = json!(sha256);
+        });
+        let page = visit(form("test?binding=pay", &[("resource", "pay/1")]), api);
+        assert_says(&page, &format!("and run: leasehold policy {command}"));
+        assert_eq!(page.body.contains("Ask an admin for the file"), sha256 == "own");
+    }
 }
 
 #[test]

@@ -25,6 +25,8 @@ pub(super) struct Subject {
     /// Whether the version runs under the larger limits for policies that include an interpreter,
     /// for which `leasehold policy test` needs `--large`.
     pub(super) is_large: bool,
+    /// Whether the command line has this version built in, so that testing it needs no download.
+    pub(super) is_built_in: bool,
     /// Each setting, and the text in its field.
     pub(super) fields: Vec<(api::SettingHelp, String)>,
 }
@@ -55,6 +57,7 @@ impl Subject {
         let (policy, chosen) = find_version(cx, &rule.policy, rule.version).await?;
         let (version, is_large) = (chosen.version, chosen.tier == api::Tier::Large);
         rule.version = Some(version);
+        let is_built_in = leasehold_builtin_policies::is_edition(&policy.name, &chosen.sha256);
         let api::PolicyAbout { summary, mut settings, .. } = chosen.about;
         // The binding may have a setting that this version does not describe. It gets a field too,
         // or saving the form would silently drop it.
@@ -71,7 +74,7 @@ impl Subject {
             (setting, text)
         });
         let fields = fields.collect();
-        Ok(Self { binding, rule, policy, version, summary, is_large, fields })
+        Ok(Self { binding, rule, policy, version, summary, is_large, is_built_in, fields })
     }
 
     /// As [`Context::run_if_posted`], but does nothing if the visitor has only switched to another
