@@ -151,9 +151,20 @@ struct SignIn<'a> {
     next: String,
 }
 
-/// Shows the sign-in form in place of the page that a signed-out visitor has asked for.
+#[derive(Template)]
+#[template(path = "access/unsent.html")]
+struct Unsent<'a> {
+    cx: &'a Context<'a>,
+}
+
+/// Shows the sign-in form in place of the page that a signed-out visitor has asked for. A visitor
+/// who has posted a form gets its fields back instead, to send them again after signing in.
 pub(super) fn ask_to_sign_in(cx: &Context<'_>) -> Reply {
-    let page = cx.page(SignIn { cx, next: format!("{}?{}", cx.name, cx.request.query) })?;
+    let page = if cx.form.is_empty() {
+        cx.page(SignIn { cx, next: format!("{}?{}", cx.name, cx.request.query) })?
+    } else {
+        cx.page(Unsent { cx })?
+    };
     let status = cx.who.as_ref().err().map_or(401, |failure| failure.status);
     Ok(Response { status, ..page }.with("www-authenticate", "Bearer"))
 }

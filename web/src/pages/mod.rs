@@ -264,6 +264,9 @@ pub(crate) async fn serve(request: &Request, api: &dyn Api) -> Response {
     cx.serves_tls = api.serves_tls();
     if cx.is_signed_out() && !cx.name.starts_with("sign-in") {
         cx.live = false;
+        if cx.is_post() {
+            cx.input = Input::read(request).await.unwrap_or_default();
+        }
         return access::ask_to_sign_in(&cx).unwrap_or_else(|failure| error_page(&cx, failure));
     }
     if cx.who.is_ok() && cx.may_open("cluster") {

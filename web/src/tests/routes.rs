@@ -185,6 +185,20 @@ fn an_action_needs_a_reason_and_keeps_it_without_a_leader() {
 }
 
 #[test]
+fn what_was_typed_survives_an_ended_session() {
+    let signed_out = |_: &Request| problem(401, Code::Unauthenticated);
+    for name in actions() {
+        let page = visit(submit(name, REASON), signed_out);
+        assert_sound(name, &page);
+        assert!(page.status == 401 && page.writes().is_empty(), "{name}");
+        let kept = format!(r#"name="reason" value="{REASON}""#);
+        assert!(unescape(&page.body).contains(&kept), "{name}");
+        assert_eq!(page.link("sign-in"), "sign-in");
+    }
+    assert!(!visit(form("sign-in", &[("secret", "lhs_own")]), signed_out).body.contains("lhs_own"));
+}
+
+#[test]
 fn an_odd_name_goes_from_the_list_to_its_release_and_back() {
     for name in ODD_NAMES.into_iter().chain([&*"é".repeat(256)]) {
         let api = |call: &Request| sample(call, name, 0);
