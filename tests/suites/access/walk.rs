@@ -53,7 +53,9 @@ fn rule(name: &str, team: &Team) -> (&'static str, Reach, String, Value) {
         "locks" | "jobs" => ("viewer", Target, format!("prefix={team}/"), no),
         "grants" => ("viewer", Target, format!("token={token}"), no),
         "domains" | "performance" | "refusals" => ("viewer", Target, format!("domain={team}"), no),
-        "stale-holders" | "journal" => ("viewer", Target, format!("domain={team}"), no),
+        "stale-holders" | "journal" | "domain-states" => {
+            ("viewer", Target, format!("domain={team}"), no)
+        }
         "binding" => ("viewer", Target, none, no),
         "search-grants" => ("viewer", Own, "search=forced".to_owned(), no),
         "fence-check" => ("viewer", Target, none, gone),

@@ -325,7 +325,10 @@ fn an_operator_sees_the_slow_resource_blamed_and_the_limit_lift_by_itself() {
         let metrics = operator.get("/metrics");
         let of_domain = |name| metrics.total(name, &[("domain", "pay")]);
         let figures = operator.get("/v1/performance?domain=pay&window_ms=10000").ok();
+        let states = operator.get("/v1/domain-states").ok();
         why["state"] == "would_be_refused"
+            && states["items"][0]["domain"] == "pay"
+            && states["items"][0]["holders_limit"] == 2
             && why["explanation"].as_str().is_some_and(|it| it.contains("admits only 2 holders"))
             && of_domain("leasehold_domain_holders_limit") == 2
             && of_domain("leasehold_domain_holders") > 2
@@ -371,6 +374,10 @@ fn every_domain_has_hold_times_and_holders_without_elections_and_through_a_resta
 
     server.stop_and_restart();
     let mut client = server.client();
+    let state =
+        json!({"domain": "pay", "holders": 1, "throttled": false, "slow": false, "kinds": []});
+    assert_eq!(client.get("/v1/domain-states?domain=pay").ok()["items"], json!([state]));
+    assert_eq!(client.get("/v1/domain-states").ok()["items"], json!([]));
     let figures = client.get("/v1/performance?domain=pay&window_ms=3600000").ok();
     assert_eq!(figures["hold"]["total"]["count"], 1, "{figures}");
     client.acquire(&ask("pay/2", "shop", HOUR_MS)).token();

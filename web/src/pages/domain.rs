@@ -8,7 +8,7 @@ use super::domains;
 use super::entries::{self, EntryText};
 use super::figures::Figures;
 use super::holders::{self, Holders};
-use super::holds::{self, Protection};
+use super::holds;
 use super::period::{HOUR_MS, Period};
 use super::policies;
 use super::prelude::*;
@@ -22,9 +22,7 @@ struct Domain<'a> {
     period: Period,
     /// The few locks with the longest waits and holds.
     holders: Block<Holders<'a>>,
-    /// The domain's *hold target*, the hold time above which the number of its holders is limited,
-    /// and that limit at present.
-    protection: Block<Protection>,
+    state: Block<api::DomainState>,
     /// `None` if the domain has no settings of its own.
     settings: Block<Option<api::Domain<'a>>>,
     /// The latencies, refusals and outages of the period.
@@ -34,13 +32,30 @@ struct Domain<'a> {
     bindings: Block<Vec<api::Binding>>,
 }
 
+impl Domain<'_> {
+    fn hold_target_ms(&self) -> Option<u64> {
+        self.settings.as_ref().ok()?.as_ref()?.hold_target_ms
+    }
+
+    /// The acquires that the present limits have refused since they began.
+    fn refused(&self) -> u64 {
+        self.state.iter().flat_map(|state| &state.kinds).map(|kind| kind.refused).sum()
+    }
+}
+
+async fn read_state(cx: &Context<'_>, name: &str) -> Block<api::DomainState> {
+    let mut states: api::DomainStates =
+        cx.get("/v1/domain-states").query("domain", name).send().await?;
+    states.items.pop().ok_or_else(|| Failure::not_found("The domain's state is unknown."))
+}
+
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let name = cx.required("domain")?;
     let period = Period::read(cx, HOUR_MS)?;
     let events = period.get(cx, "/v1/journal").query("domain", name).query("limit", entries::READ);
-    let (holders, protection, settings, figures, journal, bindings) = join!(
+    let (holders, state, settings, figures, journal, bindings) = join!(
         holders::read(cx, name),
-        holds::protection(cx, name),
+        read_state(cx, name),
         domains::settings(cx, name),
         Figures::read(cx, period),
         events.send::<Journal>(),
@@ -49,5 +64,5 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let journal = journal.map(Journal::merged);
     // Only an invalid query fails the whole page. Any other failure stays in the inner `Block`.
     let figures = figures?;
-    cx.page(Domain { cx, name, period, holders, protection, settings, figures, journal, bindings })
+    cx.page(Domain { cx, name, period, holders, state, settings, figures, journal, bindings })
 }

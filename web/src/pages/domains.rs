@@ -9,7 +9,6 @@
 //! A `Block` is the result of one read of the API. If that read fails, the page shows the error in
 //! its place, and still shows its other parts.
 
-use super::holds;
 use super::period::{HOUR_MS, Period};
 use super::prelude::*;
 use crate::call::Call;
@@ -26,12 +25,14 @@ struct Domains<'a> {
     active: Block<Active>,
 }
 
-/// The domains that had requests in the period.
+/// The domains that had requests in the period, or are throttled or slow now.
 struct Active {
     /// The domains with `is_throttled` or `is_slow` come first, and then the busiest.
     /// Sorted by name, both could be buried among many generated domain names.
     rows: Vec<(String, Row)>,
     window: api::Window,
+    /// Whether the leader has told which domains are throttled or slow.
+    has_states: bool,
 }
 
 #[derive(Default)]
@@ -43,7 +44,7 @@ struct Row {
     /// policy only told to come back later (`not_yet`) are not counted, because that policy works
     /// as intended.
     refused: u64,
-    /// Whether admission control (`/v1/gate`) is throttling the domain now.
+    /// Whether admission control is throttling the domain now.
     is_throttled: bool,
     /// Whether the domain's holders are slow now, with or without a hold target.
     is_slow: bool,
@@ -61,13 +62,10 @@ async fn active(cx: &Context<'_>, period: Period) -> Block<Active> {
     // scope.
     let own = cx.own_domains().next().unwrap_or_default();
     let get = |path| period.get(cx, path).query("domain", own);
-    let present = Period::Last(api::Window::MIN_MS).get(cx, "/v1/performance").query("domain", own);
-    let (present, figures, refusals, gate, slow) = join!(
-        present.send::<api::Performance>(),
+    let (figures, refusals, states) = join!(
         get("/v1/performance").send::<api::Performance>(),
         get("/v1/refusals").query("limit", 1).send::<api::Refusals>(),
-        cx.get("/v1/gate").query("window_ms", api::Window::MIN_MS).send::<api::Gate>(),
-        holds::slow_domains(cx),
+        cx.get("/v1/domain-states").send::<api::DomainStates>(),
     );
     let figures = figures?;
     let mut rows: BTreeMap<String, Row> = BTreeMap::new();
@@ -78,12 +76,6 @@ async fn active(cx: &Context<'_>, period: Period) -> Block<Active> {
         row.wait_p99_us = timing.wait.p99_us;
         row.hold_p50_us = timing.hold.p50_us;
     }
-    // There are concerns only for a few domains, so the limits are looked at too.
-    let limited = present?.domains.into_iter().filter(|it| it.holders_limit.is_some());
-    let slow = slow.into_iter().map(|it| it.about.domain);
-    for name in limited.map(|it| it.domain).chain(slow).flatten() {
-        rows.entry(name).or_default().is_slow = true;
-    }
     for counted in refusals?.domains {
         let Some(name) = counted.domain else { continue };
         let row = rows.entry(name).or_default();
@@ -92,16 +84,17 @@ async fn active(cx: &Context<'_>, period: Period) -> Block<Active> {
             row.refused += counted.count;
         }
     }
-    let throttled = gate.into_iter().flat_map(|gate| gate.domains).filter(|it| it.held_back);
-    for name in throttled.filter_map(|it| it.domain) {
-        rows.entry(name).or_default().is_throttled = true;
+    let has_states = states.is_ok();
+    for state in states.into_iter().flat_map(|states| states.items) {
+        let row = rows.entry(state.domain).or_default();
+        (row.is_throttled, row.is_slow) = (state.throttled, state.slow);
     }
     let mut rows: Vec<_> = rows.into_iter().collect();
     rows.sort_by_key(|(_, row)| {
         let is_held_back = row.is_throttled || row.is_slow;
         Reverse((is_held_back, row.acquires.saturating_add(row.refused)))
     });
-    Ok(Active { rows, window: figures.window })
+    Ok(Active { rows, window: figures.window, has_states })
 }
 
 /// The fields of the form. For each, a hidden field `was_NAME` holds the stored value that the form

@@ -1,6 +1,7 @@
 //! The dashboard against a fake API. `tests/suites/browser` has the journeys against real nodes.
 
 mod coverage;
+mod domains;
 mod editor;
 mod events;
 mod exports;

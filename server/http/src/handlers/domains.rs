@@ -1,6 +1,6 @@
 //! `/v1/domains`: reads, sets and resets the settings of a domain, which is the part of a lock's
 //! name before the first slash. A change needs `If-Match` or `If-None-Match`, so that it cannot
-//! overwrite another change unseen.
+//! overwrite another change unseen. `/v1/domain-states` reads how domains are doing now.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -9,6 +9,7 @@ use crate::request::{Request, precondition};
 use leasehold_convert::{ApiError, from_wire, to_wire};
 use leasehold_core::Scope;
 use leasehold_core::limits::DomainSettings;
+use leasehold_node::Failure;
 use leasehold_wire::api::{self, Code, Invalid, Problem};
 use std::sync::Arc;
 
@@ -48,6 +49,14 @@ async fn list(app: &App, scope: &Scope, query: &Query, limit: usize) -> Answered
         total: value.total,
     };
     Ok(Answer::json(&shape).at(page.revision).no_store())
+}
+
+/// `GET /v1/domain-states`
+pub(crate) async fn states(app: &App, request: &Request<'_>) -> Answered {
+    let domain = request.query()?.text("domain").map(from_wire::domain).transpose()?;
+    domain.iter().try_for_each(|it| request.caller.may_read_domain(it))?;
+    let states = app.statistics.domain_states(domain.as_deref(), &request.caller.read_scope);
+    Ok(Answer::json(&states.ok_or(Failure::NoLeader)?).no_store())
 }
 
 /// `PUT /v1/domains?domain=`

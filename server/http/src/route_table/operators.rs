@@ -37,6 +37,17 @@ pub(super) fn rows() -> Vec<Row> {
             ])
             .gives::<api::Page<'_, api::ClientSummary<'_>>>()
             .to(clients::list),
+        Route::new("GET /v1/domain-states", "domain-states", Permission::Read, Class::Read)
+            .scoped()
+            .revised(false)
+            .about(
+                "Get the state of domains",
+                "Returns the holders and the limits that the named domain has now, or else those \
+                 of the domains that are throttled or slow.",
+            )
+            .with([domain_name()])
+            .gives::<api::DomainStates>()
+            .to(domains::states),
         Route::new("GET /v1/domains", "domains", Permission::Read, Class::Read)
             .scoped()
             .about(

@@ -4,7 +4,7 @@
 //! | file | holds |
 //! | --- | --- |
 //! | [`acquire`], [`renew`], [`release`], [`cancel_wait`], [`withdraw`], [`batch`], [`lease`], [`fence`] | one verb, its request and its answer |
-//! | [`force_release`], [`domain`], [`retention`], [`cluster`] | what operators ask for |
+//! | [`force_release`], [`domain`], [`domain_state`], [`retention`], [`cluster`] | what operators ask for |
 //! | [`access`], [`closed`] | credentials, roles, and who was denied |
 //! | [`policy`], [`facts`], [`policy_version`], [`binding`], [`denial`], [`rehearsal`] | what policies see and say, and how they are uploaded, bound and tried |
 //! | [`lock`], [`why`], [`client`], [`page`], [`health`] | what readers get |
@@ -38,6 +38,7 @@ pub mod cluster;
 pub mod code;
 pub mod denial;
 pub mod domain;
+pub mod domain_state;
 pub mod event;
 pub mod facts;
 pub mod feed;
@@ -99,6 +100,7 @@ pub use cluster::{
 pub use code::Code;
 pub use denial::DeniedRequest;
 pub use domain::{Domain, DomainReset, SetDomain};
+pub use domain_state::{DomainState, DomainStates};
 pub use event::{Event, EventKind, Gap};
 pub use facts::{PolicyFacts, PreviousGrant};
 pub use feed::{FeedItem, FeedKind};
