@@ -200,6 +200,25 @@ impl LockTable {
         }
     }
 
+    /// The first `limit` domains that have locks. The locks of the default domain cannot be skipped
+    /// together, so very many of them may hide the domains that sort after them.
+    #[must_use]
+    pub fn domains_in_use(&self, limit: usize) -> BTreeSet<&str> {
+        let mut domains = BTreeSet::new();
+        let mut locks = self.state.locks.range_from(Bound::<&str>::Unbounded);
+        for _ in 0..SCAN_MAX {
+            let Some((name, _)) = locks.next().filter(|_| domains.len() < limit) else { break };
+            let domain = name.domain();
+            domains.insert(domain);
+            if domain != DEFAULT_DOMAIN {
+                // `0` is the character after `/`.
+                let end = format!("{domain}0");
+                locks = self.state.locks.range_from(Bound::Included(end.as_str()));
+            }
+        }
+        domains
+    }
+
     /// How many locks match, if that is known without a scan.
     #[must_use]
     pub fn locks_total(&self, filter: &LockFilter) -> Option<usize> {

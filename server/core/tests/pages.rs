@@ -530,6 +530,8 @@ fn the_domain_without_a_name_is_picked_out_from_between_the_others() {
         table.apply(leasehold_core::Header { term: 1, at_ms: 1 }, &[command]);
     }
     assert_eq!(table.counts().grants, names.len());
+    assert_eq!(Vec::from_iter(table.domains_in_use(9)), ["a", "a0", "default", "~", "é"]);
+    assert_eq!(Vec::from_iter(table.domains_in_use(2)), ["a", "default"]);
     for domain in ["default", "a", "a0", "é", "~", "b", "none"] {
         let name = |text: &&str| ResourceName::parse(text).expect("legal name");
         let want: BTreeSet<ResourceName> =

@@ -4,6 +4,7 @@
 //! concern `holders_slow`, and tells the other members of them. It also reports the present state
 //! of a domain.
 
+use crate::figures::DOMAINS_MAX;
 use crate::{Statistics, health};
 use leasehold_convert::to_wire::holders::{describe_limit, limited_kind};
 use leasehold_core::Scope;
@@ -32,7 +33,9 @@ impl Statistics {
         let holders = |domain: Option<&str>| if is_leading { node.holders_in(domain) } else { 0 };
         let slow = node.slow_holders();
         let limit = |domain: &str| holders_limit(of_domain(&slow, domain));
-        self.recorder.count_holders(&holders, &limit);
+        // One more than there is room for shows that some are left out.
+        let in_use = if is_leading { node.domains_in_use(DOMAINS_MAX + 1) } else { Vec::new() };
+        self.recorder.count_holders(&in_use, &holders, &limit);
         self.gauges.set_slow_holders(&self.holder_concerns(&Scope::default()));
     }
 

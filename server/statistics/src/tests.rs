@@ -86,6 +86,25 @@ fn domains_beyond_the_bound_count_as_other_until_one_is_idle() {
 }
 
 #[test]
+fn holders_without_requests_are_sampled_and_take_the_place_of_no_other_domain() {
+    let one = member(1, 0);
+    one.recorder.set_configured(["pay".into()]);
+    let in_use = Vec::from_iter((0..=DOMAINS_MAX).map(|n| format!("idle-{n:02}")));
+    for second in 0..200 {
+        one.recorder.tick(second * 1_000, None);
+        one.recorder.count_holders(&in_use, &|domain| domain.map_or(500, |_| 5), &|_| None);
+    }
+    acquire(&one.recorder, "busy", 10);
+    for (domain, holders) in [(Some("idle-00"), 5), (Some("pay"), 5), (None, 500)] {
+        let selection = Selection { domain: domain.map(str::to_owned), ..timings() };
+        let seen = merged(10_000, &selection, &[&one], 199_500).into_performance();
+        assert_eq!(seen.holder_seconds, [holders; 11], "{domain:?}");
+        assert!(seen.window.domains_capped);
+        assert_eq!(seen.domains[0].domain.as_deref(), Some("busy"));
+    }
+}
+
+#[test]
 fn a_nightly_job_keeps_its_figures_in_the_sums_of_a_day_among_busier_ids() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut one = Member::start(1, dir.path(), 8 << 20, 0);

@@ -380,6 +380,13 @@ fn every_domain_has_hold_times_and_holders_without_elections_and_through_a_resta
     assert_eq!(client.get("/v1/domain-states").ok()["items"], json!([]));
     let figures = client.get("/v1/performance?domain=pay&window_ms=3600000").ok();
     assert_eq!(figures["hold"]["total"]["count"], 1, "{figures}");
+    let sampled = |client: &mut Client| {
+        let figures = client.get("/v1/performance?domain=pay&window_ms=3600000").ok();
+        let steps = figures["holder_seconds"].as_array().expect("a list");
+        steps.iter().filter_map(Value::as_u64).sum::<u64>()
+    };
+    let before = sampled(&mut client);
+    eventually("the holder is sampled without a request", || sampled(&mut client) > before);
     client.acquire(&ask("pay/2", "shop", HOUR_MS)).token();
     eventually("the inherited holder is counted", || {
         of_domain(&mut client, "leasehold_domain_holders") == 2

@@ -119,6 +119,12 @@ impl Node {
     pub fn holders_in(&self, domain: Option<&str>) -> u64 {
         self.hub().memory().ages.census.of(domain)
     }
+
+    /// The first `limit` domains that have locks.
+    #[must_use]
+    pub fn domains_in_use(&self, limit: usize) -> Vec<String> {
+        self.table().domains_in_use(limit).into_iter().map(str::to_owned).collect()
+    }
 }
 
 /// Whether the caller declares a recent lock of the domain that already gives it a place among the

@@ -32,7 +32,7 @@ use leasehold_node::{EndedWait, Ending};
 use leasehold_wire::api::{Stage, Verdict};
 use parking_lot::Mutex;
 use past::Past;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -83,6 +83,8 @@ struct Fresh {
 struct Running {
     /// The limited number of domains that have figures of their own.
     domains: Places<Tally>,
+    /// The samples of the domains that have holders, but no place in `domains`.
+    placeless: BTreeMap<String, Tally>,
     /// The figures of all other domains, and of requests without a domain.
     other: Tally,
     /// Whether a domain was counted in `other` for lack of room.
@@ -213,26 +215,46 @@ impl Recorder {
     /// Takes this second's sample of each domain's holders, and of the limit that its hold target
     /// puts on them. `holders` returns the count for one domain, or for all domains if given
     /// `None`.
+    ///
+    /// A domain may have holders but no requests, and so no place. It is sampled if it has settings,
+    /// or if it is among those `in_use` and a place is free. It does not take that place, because it
+    /// would soon be steady, and could shut out a domain with requests.
     pub(crate) fn count_holders(
         &self,
+        in_use: &[String],
         holders: &impl Fn(Option<&str>) -> u64,
         limit: &impl Fn(&str) -> Option<u64>,
     ) {
         self.metrics.set_holders(holders, limit);
         // Call `holders` and `limit` without holding `running`. They take the node's locks, and the
         // node calls this recorder while it holds those, so that could deadlock.
-        let names = self.running.lock().domains.names();
+        let placed = self.running.lock().domains.names();
+        let configured = self.configured();
+        let mut names = BTreeSet::from_iter(placed.iter().map(String::as_str));
+        let has_holders = |name: &&str| holders(Some(name)) > 0;
+        names.extend(configured.iter().map(|it| &**it).filter(has_holders).take(DOMAINS_MAX));
+        let mut is_full = false;
+        for name in in_use.iter().map(String::as_str).filter(has_holders) {
+            if names.len() < DOMAINS_MAX {
+                names.insert(name);
+            }
+            is_full |= !names.contains(name);
+        }
         let samples = Vec::from_iter(names.iter().map(|name| (holders(Some(name)), limit(name))));
         let mut others = holders(None);
-        let Running { domains, other, .. } = &mut *self.running.lock();
-        for (name, (count, limit)) in names.iter().zip(samples) {
-            let Some(Tally { holds, .. }) = domains.get_mut(name) else { continue };
+        let Running { domains, placeless, other, capped } = &mut *self.running.lock();
+        for (name, (count, limit)) in names.into_iter().zip(samples) {
+            let Tally { holds, .. } = match domains.get_mut(name) {
+                Some(tally) => tally,
+                None => placeless.entry(name.to_owned()).or_default(),
+            };
             others = others.saturating_sub(count);
             holds.holder_seconds += count;
             holds.limited_seconds += u64::from(limit.is_some());
             holds.limit_sum += limit.unwrap_or(0);
         }
         other.holds.holder_seconds += others;
+        *capped |= is_full;
     }
 
     /// Adds the end of a wait to the journal, if the wait was long or the waiter gave up.
@@ -285,7 +307,7 @@ impl Recorder {
     /// room for it.
     fn count(&self, domain: Option<&str>, add: impl FnOnce(&mut Tally)) {
         self.note_use();
-        let Running { domains, other, capped } = &mut *self.running.lock();
+        let Running { domains, other, capped, .. } = &mut *self.running.lock();
         let Some(domain) = domain else { return add(other) };
         if let Some(tally) = domains.visit(domain) {
             return add(tally);
@@ -301,14 +323,22 @@ impl Recorder {
 
 impl Running {
     fn new() -> Self {
-        Self { domains: Places::new(DOMAINS_MAX, PAUSE_MS), other: Tally::default(), capped: false }
+        Self {
+            domains: Places::new(DOMAINS_MAX, PAUSE_MS),
+            placeless: BTreeMap::new(),
+            other: Tally::default(),
+            capped: false,
+        }
     }
 
     /// Takes out the figures, and lets the domains that have become idle give up their room.
     fn drain(&mut self, now_ms: u64, configured: Configured) -> Domains {
-        let mut tallies = BTreeMap::new();
+        let mut tallies: BTreeMap<String, Tally> = BTreeMap::new();
         for (domain, tally) in self.domains.iter_mut().filter(|(_, tally)| !tally.is_empty()) {
             tallies.insert(domain.to_owned(), take(tally));
+        }
+        for (domain, tally) in take(&mut self.placeless) {
+            tallies.entry(domain).or_default().merge(&tally);
         }
         self.domains.tick(now_ms, configured);
         if !self.other.is_empty() {

@@ -69,8 +69,8 @@ pub struct Window {
     /// their statistics may be missing. A busy member shares them every 5 s, and an idle one every
     /// minute.
     pub missing_nodes: Vec<u64>,
-    /// Whether more than 32 domains had requests, so that some are counted, wholly or in part, in
-    /// the row without a domain.
+    /// Whether more than 32 domains had requests or holders, so that some are counted, wholly or in
+    /// part, in the row without a domain.
     pub domains_capped: bool,
     /// The time in each step for which the leader's statistics are lost, in milliseconds. Requests
     /// served in that time are not counted. Absent if nothing is lost.
