@@ -1,8 +1,8 @@
-//! What the pages of domains say about the present.
+//! What the pages of domains say about their holders and their state.
 
-use super::fake::{answer, get, problem, sample, visit};
+use super::fake::{NOW, answer, get, problem, sample, visit};
 use crate::{Request, Response};
-use leasehold_wire::api::Code;
+use leasehold_wire::api::{Code, Time};
 use serde_json::{Value, json};
 
 fn state(domain: &str) -> Value {
@@ -78,4 +78,25 @@ fn without_the_leader_no_domain_is_called_served() {
         _ => sample(call, "pay", 0),
     });
     assert!(part(&list.body, "<tr id=\"active-", "</tr>").contains(">Unknown<"), "{}", list.body);
+}
+
+#[test]
+fn the_chart_has_the_same_holders_in_a_running_step_of_any_length() {
+    for seconds in [5, 60, 7_200] {
+        let page = visit(get("domain?domain=pay"), |call| {
+            let mut body: Value =
+                serde_json::from_slice(&sample(call, "pay", 0).body).expect("JSON");
+            if call.path == "/v1/performance" {
+                body["window"] = json!({
+                    "from": Time(NOW.0 - seconds * 1_000), "to": Time(NOW.0 + 1_100), "steps": 2,
+                    "step_ms": seconds * 1_000, "nodes": [1], "missing_nodes": [],
+                    "domains_capped": false,
+                });
+                body["holder_seconds"] = json!([26 * seconds, 26 * 2]);
+            }
+            answer(&body)
+        });
+        let table = part(&page.body, "id=\"holder-count-data\"", "</table>");
+        assert_eq!(table.matches(">26<").count(), 2, "{table}");
+    }
 }
