@@ -258,9 +258,15 @@ impl<'a> Call<'a> {
 
     /// Reads the page of a list that the browser's `limit` and `cursor` select.
     pub(crate) async fn list<T: DeserializeOwned>(self) -> Block<List<T>> {
+        let input = self.input;
+        self.list_after(input.value("cursor")).await
+    }
+
+    /// Like `list`, for a page whose own cursor differs from the API's `cursor`.
+    pub(crate) async fn list_after<T: DeserializeOwned>(self, cursor: &str) -> Block<List<T>> {
         let (input, here) = (self.input, self.here.clone());
         let limit = input.number("limit")?.unwrap_or(PAGE_SIZE_DEFAULT);
-        let page: Page<'_, T> = self.query("limit", limit).copy_fields(&["cursor"]).send().await?;
+        let page: Page<'_, T> = self.query("limit", limit).query("cursor", cursor).send().await?;
         Ok(List {
             items: page.items,
             total: page.total,

@@ -156,6 +156,25 @@ fn next_gives_each_client_lease_and_grant_once() {
 }
 
 #[test]
+fn next_gives_a_grant_once_that_ends_between_two_pages() {
+    let server = server();
+    let mut client = server.client();
+    for (name, filter) in [("a", "resource=a"), ("b", "client_id=b")] {
+        let tokens = share(&mut client, name, (0..7).map(|_| name.to_owned()));
+        let first = open(&mut client, &format!("history?limit=3&{filter}"));
+        // One is on the first page, and one on a later page.
+        for token in [tokens[5], tokens[1]] {
+            client.let_go(name, token);
+        }
+        let next = link(&first, " rel=\"next\"").expect("a second page");
+        let pages = first + &rows(&mut client, &next, "grant").concat();
+        for token in tokens {
+            assert_eq!(pages.matches(&format!(">{token}</a>")).count(), 1, "{token}: {pages}");
+        }
+    }
+}
+
+#[test]
 fn next_gives_each_domain_and_audit_record_once() {
     let server = server();
     let mut client = server.client();

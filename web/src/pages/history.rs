@@ -17,6 +17,7 @@
 use super::grants::{Grant, behind, cell};
 use super::instant::{Fields, span};
 use super::prelude::*;
+use super::shown;
 use crate::call::Call;
 use crate::export::{BYTES_MAX, ROWS_MAX, download};
 use crate::message::Response;
@@ -70,7 +71,7 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
     // With `until` or `how`, the field `at` is the start of a period and not an instant. A token is
     // always checked at an instant.
     let at = from.filter(|_| token.is_some() || !cx.has_any(&["until", "how"]));
-    let grants = async { search(cx)?.list::<GrantRecord<'_>>().await }.await;
+    let grants = async { shown::list(cx, search(cx)?).await }.await;
     let blocker = match grants.as_ref().map(|list| list.items.as_slice()) {
         Ok([grant]) if token.is_some() && grant.waited_ms() > 0 => blocker_of(cx, grant).await,
         _ => None,

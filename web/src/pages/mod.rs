@@ -36,6 +36,7 @@ mod policies;
 mod reference;
 mod search;
 mod shedding;
+mod shown;
 mod strip;
 mod timeline;
 mod zone;
