@@ -94,7 +94,8 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
     };
     // The checks of an empty result, and the nearby grants, apply only to a successful search for a
     // time without a token.
-    let (Some(end), None, Ok(found)) = (at.or(until), token, &page.grants) else {
+    let end = at.map(|at| span(at).map_or(at, |(last, _)| last)).or(until);
+    let (Some(end), None, Ok(found)) = (end, token, &page.grants) else {
         return cx.page(page);
     };
     let named = cx.get("/v1/grants").copy_fields(NAMES);
@@ -198,6 +199,18 @@ impl History<'_> {
             Some(_) if !self.cx.has_any(NAMES) => "Granted later in that second",
             _ => "Granted in the following 60 s",
         }
+    }
+
+    /// The number of grants in the whole minute or second that was asked about, as in `2 grants in
+    /// that minute`. It is `None` unless one began after the start of that time.
+    fn whole_unit(&self) -> Option<String> {
+        let (last, unit) = span(self.at?)?;
+        let (first, nearby) = (self.grants.as_ref().ok()?, self.nearby.as_ref()?.as_ref().ok()?);
+        let later = nearby.items.iter().filter(|grant| grant.granted_at <= last).count();
+        let is_cut = first.next.is_some() || nearby.next_cursor.is_some();
+        let grants = format::count((first.items.len() + later) as u64, "grant");
+        let bound = if is_cut { "At least " } else { "" };
+        (later > 0).then(|| format!("{bound}{grants} in that {unit}"))
     }
 
     /// Whether the grant began or ended within the minute or second that was asked about.

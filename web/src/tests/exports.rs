@@ -73,6 +73,25 @@ fn the_page_and_both_exports_have_the_grants_of_the_whole_minute_or_second() {
 }
 
 #[test]
+fn the_headline_counts_the_grants_of_the_whole_minute_or_second() {
+    let times = [(11_000, Some(36_000)), (39_500, Some(47_000)), (67_000, None)];
+    let api = history((1..).zip(times).map(|(token, at)| grant(token, "alice", at)).collect());
+    for (at, headline) in [
+        ("02:45", "That time is before the first record"),
+        ("02:46", "2 grants in that minute"),
+        ("02:46:12", "alice"),
+        ("02:46:38", "Nobody held"),
+        ("02:46:39", "1 grant in that second"),
+    ] {
+        let typed = url("history", &[("resource", "inv/42"), ("at", at)]);
+        let page = visit(get(visit(get(typed), &api).header("location")), &api).body;
+        let (_, result) = page.split_once("id=\"grants\"").expect("the result");
+        let (first, _) = result.split_once("</strong>").expect("a headline");
+        assert!(first.contains(headline), "{at}: {first}");
+    }
+}
+
+#[test]
 fn a_grant_that_ends_during_the_export_has_one_row() {
     let listed = [(2, "stays", None), (1, "ends", None), (1, "ends", Some(5))];
     let api = history(listed.map(|(token, name, end)| grant(token, name, (0, end))).into());
