@@ -341,11 +341,21 @@ fn a_denial_says_why_it_has_no_reason_and_cuts_long_metadata() {
     assert_eq!(page.body.matches(&"é".repeat(200)).count(), 1, "only the input has all of it");
 }
 
+/// A pause of four hours.
+fn pause() -> Value {
+    json!({
+        "verdict": "deny", "code": "leasehold:not_yet", "reason": "soon",
+        "retry_after_ms": 3_600_000, "pause_ms": 14_400_000,
+    })
+}
+
 #[test]
-fn a_pause_is_no_failure() {
-    let pause = json!({"verdict": "deny", "code": "leasehold:not_yet", "retry_after_ms": 3_000, "reason": "soon"});
-    let page = denied(&pause);
-    assert_says(&page, "Paused. Retry after 3 s: soon");
+fn a_pause_is_no_failure_and_shows_its_whole_length() {
+    let page = denied(&pause());
+    assert_says(&page, "Paused for 4 h: soon");
     assert!(!page.body.contains("denied every request"));
-    assert_says(&test_form(&[], tested(&pause)), "Not yet Paused.");
+    let page = test_form(&[], tested(&pause()));
+    assert_says(&page, "Not yet Paused for 4 h: soon");
+    assert_says(&page, "The pause ends at 2026-05-04 07:00:00.");
+    assert!(!page.body.contains("pause_ms"), "a case cannot expect it");
 }

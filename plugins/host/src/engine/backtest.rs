@@ -266,8 +266,9 @@ fn compare(
     report.before.count(before.as_ref().map(|outcome| outcome.verdict));
     report.after.count(after.as_ref().map(|outcome| outcome.verdict));
     // A different reason or different notes do not count as a change.
-    let effect =
-        |of: &PolicyOutcome| (of.verdict, of.code.clone(), of.retry_after_ms, terms(of, &request));
+    let effect = |of: &PolicyOutcome| {
+        (of.verdict, of.code.clone(), of.retry_after_ms, of.pause_ms, terms(of, &request))
+    };
     if before.as_ref().map(effect) == after.as_ref().map(effect) {
         return;
     }

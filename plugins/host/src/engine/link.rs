@@ -413,9 +413,13 @@ impl Link {
                 problem.reason_code = Some(TTL_ABOVE_CAP.into());
                 problem
             }
-            Verdict::Deny if can_come_back && let Some(pause_ms) = outcome.retry_after_ms => {
+            Verdict::Deny
+                if can_come_back
+                    && let Some((pause_ms, retry_ms)) =
+                        outcome.pause_ms.zip(outcome.retry_after_ms) =>
+            {
                 let what = format!("allows the request only in {} s", pause_ms.div_ceil(1_000));
-                shed(detail(&what), pause_ms.into()).with_reason(Problem::NOT_YET)
+                shed(detail(&what), retry_ms.into()).with_reason(Problem::NOT_YET)
             }
             Verdict::Shed => {
                 shed(detail("shed the request"), outcome.retry_after_ms.map_or(RETRY_MS, u64::from))

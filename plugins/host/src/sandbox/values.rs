@@ -204,11 +204,18 @@ pub(super) fn outcome(wit::Outcome { decision, notes }: wit::Outcome) -> PolicyO
     match decision {
         wit::Decision::Allow => allow,
         wit::Decision::Deny(wit::Denial { code, reason }) => {
-            let retry_after_ms = pause_in(&code);
-            let code =
-                Some(if retry_after_ms.is_some() { NOT_YET_CODE.into() } else { name(code) });
+            let pause_ms = pause_in(&code);
+            let retry_after_ms = pause_ms.map(|ms| ms.min(RETRY_MS_MAX.into()) as u32);
+            let code = Some(if pause_ms.is_some() { NOT_YET_CODE.into() } else { name(code) });
             let reason = Some(line(reason));
-            PolicyOutcome { verdict: Verdict::Deny, code, reason, retry_after_ms, ..allow }
+            PolicyOutcome {
+                verdict: Verdict::Deny,
+                code,
+                reason,
+                retry_after_ms,
+                pause_ms,
+                ..allow
+            }
         }
         wit::Decision::Adjust(wit::Changes { ttl_ms, wait_ms, priority }) => {
             PolicyOutcome { verdict: Verdict::Adjust, ttl_ms, wait_ms, priority, ..allow }
@@ -223,9 +230,8 @@ pub(super) fn outcome(wit::Outcome { decision, notes }: wit::Outcome) -> PolicyO
 
 /// The milliseconds in a denial code such as `leasehold:not_yet:5000`, or `None` for any other
 /// code.
-fn pause_in(code: &str) -> Option<u32> {
-    let ms: u64 = code.strip_prefix(NOT_YET_CODE)?.strip_prefix(':')?.parse().ok()?;
-    Some(ms.min(RETRY_MS_MAX.into()) as u32)
+fn pause_in(code: &str) -> Option<u64> {
+    code.strip_prefix(NOT_YET_CODE)?.strip_prefix(':')?.parse().ok()
 }
 
 pub(super) fn problems(problems: Vec<wit::Problem>) -> Vec<(String, String)> {

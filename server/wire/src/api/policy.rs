@@ -278,6 +278,10 @@ pub struct PolicyOutcome {
     /// code is `leasehold:not_yet`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_after_ms: Option<u32>,
+    /// The remaining time of a pause, in milliseconds. Unlike `retry_after_ms`, it can exceed an
+    /// hour. Present only with a denial whose code is `leasehold:not_yet`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause_ms: Option<u64>,
     /// The policy's notes for operators.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,

@@ -12,11 +12,12 @@ pub(super) fn file(posted: &Value, tested: &api::PolicyTested) -> String {
     let part = |key| posted["request"][key].as_str().unwrap_or_default();
     let name = format!("{} of {} by {}", part("operation"), part("resource"), part("client_id"));
     // The reason and the notes are left out of the expectation, so that rewording them in the
-    // policy does not fail the case.
+    // policy does not fail the case. A case checks a pause by its `retry_after_ms`.
     let outcome = tested.outcome.clone().unwrap_or_default();
     let mut case = posted.clone();
     case["name"] = name.into();
-    case["expect"] = json!(api::PolicyOutcome { reason: None, notes: Vec::new(), ..outcome });
+    case["expect"] =
+        json!(api::PolicyOutcome { reason: None, pause_ms: None, notes: Vec::new(), ..outcome });
     format!("{:#}", json!([case])).chars().map(copyable).collect()
 }
 

@@ -34,6 +34,12 @@ fn time_in(posted: &Value, pointer: &str) -> Option<api::Time> {
     posted.pointer(pointer)?.as_u64().map(api::Time)
 }
 
+/// The end of the pause that a test has resulted in, if any.
+fn pause_end(posted: &Value, tested: &api::PolicyTested) -> Option<api::Time> {
+    let asked = time_in(posted, "/request/received_ms")?;
+    Some(api::Time(asked.0.saturating_add(tested.outcome.as_ref()?.pause_ms?)))
+}
+
 #[derive(Template)]
 #[template(path = "policies/test.html")]
 struct Test<'a> {

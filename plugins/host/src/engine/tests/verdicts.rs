@@ -21,6 +21,14 @@ fn bindings_run_by_role_then_order_then_name() -> Test {
 }
 
 #[test]
+fn a_long_pause_names_its_length_and_is_asked_about_each_hour() {
+    let mut node = Node::new();
+    node.add("night", &guest::deny("leasehold:not_yet:72000000", "closed"), json!({}));
+    let paused = refused(node.ask(json!({})), 429, "only in 72000 s: closed");
+    assert_eq!(paused.retry_after_ms, Some(3_600_000));
+}
+
+#[test]
 fn the_first_refusal_wins() {
     let mut node = Node::new();
     node.add("deny", &guest::deny("no_ticket", "name a ticket"), json!({}));
