@@ -238,7 +238,7 @@ test("a denial opens in the test form with all that its policy saw", async (t) =
     await node.release(await node.acquire("odd/1", "author", { metadata: { note } }));
   const page = await open(t, node.ui("binding", { name: "odd" }));
   await until("both verdicts are counted", async () =>
-    /Allowed\s+1\s+Adjusted\s+0\s+Denied\s+1/.test(await page.innerText("main")),
+    /Allowed\s+1\s+Adjusted\s+0\s+Denied or paused\s+1/.test(await page.innerText("main")),
   );
   await assertAccessible(page);
   await follow(page, "Test");

@@ -70,5 +70,5 @@ fn a_period_without_counts_is_marked() {
 fn enforce_shows_the_denials_of_earlier_leaders_above_its_button() {
     let page = visit(get(ENFORCE), |call| api(call, None));
     let (above, _) = page.body.split_once(">Enforce</button>").expect("the button");
-    assert!(above.contains("it would deny 1") && above.contains("payroll"));
+    assert!(above.contains("it would deny or pause 1") && above.contains("payroll"));
 }

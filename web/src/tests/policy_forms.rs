@@ -320,6 +320,10 @@ fn no_rollback_to_a_deleted_version_is_offered() {
 
 /// The page of a binding that has denied its only request.
 fn denied(outcome: &Value) -> Visit {
+    visit(get("binding?name=pay"), api(denying(outcome), Value::Null))
+}
+
+fn denying(outcome: &Value) -> Value {
     let mut stored = binding(&json!({"mode": "enforce"}));
     let row =
         json!({"at": Time(0), "count": 1, "resource": "a", "client_id": "b", "outcome": outcome});
@@ -330,7 +334,7 @@ fn denied(outcome: &Value) -> Visit {
         "request": {"resource": "a", "metadata": {"note": "é".repeat(200)}},
         "redacted": false, "outcome": outcome,
     }]);
-    visit(get("binding?name=pay"), api(stored, Value::Null))
+    stored
 }
 
 #[test]
@@ -358,4 +362,27 @@ fn a_pause_is_no_failure_and_shows_its_whole_length() {
     assert_says(&page, "Not yet Paused for 4 h: soon");
     assert_says(&page, "The pause ends at 2026-05-04 07:00:00.");
     assert!(!page.body.contains("pause_ms"), "a case cannot expect it");
+}
+
+#[test]
+fn a_pause_is_never_counted_as_a_denial() {
+    let denial = json!({"verdict": "deny", "code": "rule_1"});
+    for (outcome, count, would) in
+        [(pause(), 1, "deny 0, pause 1"), (denial, 1, "deny 1"), (pause(), 9, "deny or pause 9")]
+    {
+        let mut stored = denying(&outcome);
+        stored["activity"]["verdicts"]["deny"] = json!(count);
+        let mut replayed = json!(Backtested::default());
+        replayed["recorded"] = json!(count);
+        replayed["after"] = stored["activity"]["verdicts"].clone();
+        replayed["refused"] = stored["activity"]["refused"].clone();
+        let api = api(stored, replayed);
+        let enforce = visit(get("mode?name=pay&mode=enforce"), &api);
+        assert_says(&enforce, &format!("it would {would}, shed 0"));
+        let check = visit(form("rules?binding=pay&check=1", &[("rule-1", "a")]), &api);
+        assert_says(&check, &format!("these rules would {would} and adjust 0"));
+        for page in ["policies", "binding?name=pay"] {
+            assert!(!visit(get(page), &api).body.contains(">Denied<"), "{page}");
+        }
+    }
 }

@@ -124,8 +124,6 @@ struct Mode<'a> {
     binding: api::Binding,
     mode: api::BindingMode,
     verb: &'static str,
-    /// The verdicts of the current revision so far, which show what enforcing it would do.
-    said: api::VerdictCounts,
 }
 
 pub(crate) async fn mode(cx: &Context<'_>) -> Reply {
@@ -139,12 +137,11 @@ pub(crate) async fn mode(cx: &Context<'_>) -> Reply {
     let (mode, verb) =
         SWITCHES.into_iter().find(|(mode, _)| mode.as_str() == word).ok_or_else(invalid)?;
     let binding: api::Binding = cx.get(binding_path(name)).send().await?;
-    let said = binding.activity.as_ref().map(|did| did.verdicts).unwrap_or_default();
     let mut rule = api::SetBinding::from(binding.current.clone());
     rule.mode = Some(mode);
     match cx.run_if_posted(put(cx, name, &rule)).await {
         Some(()) => cx.done(link("binding").with("name", name), Notice::Bound),
-        None => cx.page(Mode { cx, binding, mode, verb, said }),
+        None => cx.page(Mode { cx, binding, mode, verb }),
     }
 }
 

@@ -139,9 +139,32 @@ fn denies_all(did: &api::BindingActivity) -> bool {
     did.verdicts.deny > 0 && did.verdicts.deny == did.verdicts.total() && !outcomes.all(is_pause)
 }
 
+/// What a policy would do to the requests that `counts.deny` counts, as in `deny 2, pause 1`. That
+/// count includes the pauses, so they can be told apart only if `refused` lists all those requests.
+fn deny_and_pause(counts: &api::VerdictCounts, refused: &[api::RefusedRequest]) -> String {
+    let sum = |is_wanted: fn(&api::PolicyOutcome) -> bool| -> u64 {
+        let rows = refused.iter().filter(|row| row.outcome.as_ref().is_some_and(is_wanted));
+        rows.map(|row| row.count).sum()
+    };
+    let (listed, paused) = (sum(|it| it.verdict == api::Verdict::Deny), sum(is_pause));
+    if listed != counts.deny {
+        format!("deny or pause {}", format::number(counts.deny))
+    } else if paused == 0 {
+        format!("deny {}", format::number(listed))
+    } else {
+        format!("deny {}, pause {}", format::number(listed - paused), format::number(paused))
+    }
+}
+
 fn verdicts(counts: &api::VerdictCounts) -> [(&'static str, u64); 5] {
     let api::VerdictCounts { allow, adjust, deny, shed, failed } = *counts;
-    [("Allowed", allow), ("Adjusted", adjust), ("Denied", deny), ("Shed", shed), ("Failed", failed)]
+    [
+        ("Allowed", allow),
+        ("Adjusted", adjust),
+        ("Denied or paused", deny),
+        ("Shed", shed),
+        ("Failed", failed),
+    ]
 }
 
 /// The input that the policy saw when it denied a request, as formatted JSON.
