@@ -81,6 +81,19 @@ impl Lock<'_> {
         self.job.as_ref()?.runs.first()?.refuses_until(self.cx.now)
     }
 
+    /// The newest pause of this lock by a policy, if nobody was granted the lock since. A paused
+    /// client that waits asks again within an hour, so an older pause has no waiters.
+    fn last_pause(&self) -> Option<&api::JournalEntry> {
+        let newest = self.timeline.as_ref().ok().filter(|_| !self.is_chosen)?.items.first();
+        let hour_ago = api::Time(self.cx.now.0.saturating_sub(super::period::HOUR_MS));
+        let since = newest.map_or(hour_ago, |grant| grant.granted_at.max(hour_ago));
+        let pauses = self.journal.as_ref().ok()?.entries.iter().filter(|entry| {
+            entry.reason.as_deref() == Some(api::Problem::NOT_YET)
+                && entry.resource.as_deref() == Some(self.resource)
+        });
+        pauses.max_by_key(|entry| entry.until).filter(|entry| entry.until > since)
+    }
+
     /// Whether an application chooses its own leader with this lock.
     fn is_election(&self) -> bool {
         self.lock.as_ref().is_ok_and(|lock| lock.election)

@@ -386,3 +386,30 @@ fn a_pause_is_never_counted_as_a_denial() {
         }
     }
 }
+
+#[test]
+fn a_paused_lock_is_not_called_free() {
+    for (granted, paused, is_paused) in
+        [("02:50", "02:55", true), ("02:56", "02:55", false), ("01:00", "01:55", false)]
+    {
+        let time = |clock: &str| json!(format!("2026-05-04T{clock}:00.000Z"));
+        let api = edited(
+            |call: &Request| sample(call, "a", 0),
+            "/v1/lock",
+            |lock| {
+                (lock["holders"], lock["queue"]) = (json!([]), json!([]));
+                lock["queue_length"] = json!(0);
+            },
+        );
+        let api = edited(api, "/v1/jobs", |jobs| jobs["items"] = json!([]));
+        let api = edited(api, "/v1/grants", |page| page["items"][0]["granted_at"] = time(granted));
+        let api = edited(api, "/v1/journal", |journal| {
+            journal["entries"][0]["reason"] = json!("not_yet");
+            journal["entries"][0]["until"] = time(paused);
+        });
+        let page = visit(get("lock?resource=a"), api);
+        let says = ["a policy paused a request", ">Free<", "Nobody waits"]
+            .map(|it| page.body.contains(it));
+        assert_eq!(says, [is_paused, !is_paused, !is_paused], "{granted} {paused}");
+    }
+}
