@@ -413,3 +413,23 @@ fn a_paused_lock_is_not_called_free() {
         assert_eq!(says, [is_paused, !is_paused, !is_paused], "{granted} {paused}");
     }
 }
+
+#[test]
+fn only_a_loss_of_the_leaders_record_marks_the_counts_and_it_names_its_time() {
+    for lost_ms in [0, 8_000] {
+        let api = edited(api(binding(&json!({})), Value::Null), "/v1/verdicts", |verdicts| {
+            verdicts["window"]["step_ms"] = json!(10_000);
+            verdicts["window"]["lost_ms"] = json!([0, lost_ms, 0]);
+            verdicts["window"]["missing_nodes"] = json!([3]);
+            (verdicts["uncounted_steps"], verdicts["capped"]) = (json!([]), json!(false));
+        });
+        for name in ["binding?name=pay", "policy?name=cel", "policies"] {
+            let page = visit(get(name), &api);
+            assert_eq!(page.body.contains("too low"), lost_ms > 0, "{name}");
+            if lost_ms > 0 {
+                assert_says(&page, "record of 8 s is lost, within 02:10:10 to 02:10:20 UTC");
+            }
+        }
+        assert_eq!(visit(get("binding?name=pay"), &api).body.contains("or more<"), lost_ms > 0);
+    }
+}

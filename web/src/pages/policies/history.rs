@@ -86,18 +86,30 @@ impl History {
             window,
             frame: Frame::of(cx, &[]),
             series: series.collect(),
-            empty: if uncounted_steps.is_empty() { "No verdicts" } else { "None recorded" },
+            empty: if uncounted_steps.is_empty() {
+                crate::chart::idle(window, "No verdicts")
+            } else {
+                "None recorded"
+            },
         }
         .draw()
     }
 
-    /// Says why the counts may be too low, if they may.
+    /// The start of the first step and the end of the last step in which a part of the leader's
+    /// record is lost. Only a leader evaluates requests, so another node's record does not matter.
+    pub(super) fn lost(&self) -> Option<(api::Time, api::Time)> {
+        let window = self.window();
+        let first = window.lost_ms.iter().position(|ms| *ms > 0)?;
+        let last = window.lost_ms.iter().rposition(|ms| *ms > 0)?;
+        let start = |step: usize| api::Time(window.from.0 + step as u64 * window.step_ms);
+        Some((start(first), start(last + 1).min(window.to)))
+    }
+
+    /// Says why else the counts may be too low, if they may.
     pub(super) fn missing(&self) -> Option<&'static str> {
-        let api::Verdicts { window, uncounted_steps, capped, .. } = &self.0;
+        let api::Verdicts { uncounted_steps, capped, .. } = &self.0;
         if !uncounted_steps.is_empty() {
             Some("A part of this period has no counts, because an earlier release was running.")
-        } else if crate::chart::has_gap(window) || !window.missing_nodes.is_empty() {
-            Some("Some statistics of this period are missing, so counts may be too low.")
         } else {
             capped.then_some(
                 "Too many bindings had verdicts to count each, so counts may be too low.",
