@@ -433,3 +433,18 @@ fn only_a_loss_of_the_leaders_record_marks_the_counts_and_it_names_its_time() {
         assert_eq!(visit(get("binding?name=pay"), &api).body.contains("or more<"), lost_ms > 0);
     }
 }
+
+#[test]
+fn a_rollback_that_has_dropped_its_revision_can_be_sent_twice() {
+    let before = api(binding(&json!({"pattern": "other"})), Value::Null);
+    let shown = visit(get("rollback?name=pay&revision=1"), before).body;
+    let (_, rest) = shown.split_once(r#"name="content" value=""#).expect("the field");
+    let (content, _) = rest.split_once('"').expect("its end");
+    for (pattern, status) in [("pay/**", 303), ("edited", 404)] {
+        let mut after = binding(&json!({"revision": 3, "changed_by": "cel", "pattern": pattern}));
+        after["earlier"] = json!([]);
+        let fields = [("seen", "2"), ("content", content), ("reason", "why")];
+        let page = visit(form("rollback?name=pay&revision=1", &fields), api(after, Value::Null));
+        assert!(page.status == status && page.writes().is_empty(), "{pattern}");
+    }
+}

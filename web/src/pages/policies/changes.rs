@@ -44,9 +44,9 @@ async fn change(
         sent => return sent.map(drop),
     };
     let api::Binding { current, .. } = cx.get(binding_path(name)).send().await?;
-    let is_own = cx.who.as_ref().is_ok_and(|who| who.principal == current.changed_by)
-        && seen.is_none_or(|seen| seen.saturating_add(1) == current.revision);
-    if is_own && wanted.is_some_and(|wanted| diff::between(&current, wanted).is_empty()) {
+    if is_own_change(cx, seen, &current)
+        && wanted.is_some_and(|wanted| diff::between(&current, wanted).is_empty())
+    {
         return Ok(());
     }
     let detail = match seen {
@@ -54,6 +54,12 @@ async fn change(
         None => format!("The binding `{name}` exists already. Edit it, or choose another name."),
     };
     Err(Failure { title: "Nothing was saved", detail, ..conflict })
+}
+
+/// Whether `current` is the only revision since `seen`, and the visitor has made it.
+fn is_own_change(cx: &Context<'_>, seen: Option<u64>, current: &api::BindingRevision) -> bool {
+    cx.who.as_ref().is_ok_and(|who| who.principal == current.changed_by)
+        && seen.is_none_or(|seen| seen.saturating_add(1) == current.revision)
 }
 
 /// Creates or replaces the form's binding, and returns its name.
@@ -155,12 +161,25 @@ struct Rollback<'a> {
     is_possible: bool,
 }
 
+/// A hash of what a revision sets, for the hidden field `content` of the rollback form.
+fn content(revision: &api::BindingRevision) -> String {
+    crate::assets::digest(json!(api::SetBinding::from(revision.clone())).to_string())
+}
+
 pub(crate) async fn rollback(cx: &Context<'_>) -> Reply {
     let (name, typed) = (cx.required("name")?, cx.required("revision")?);
     // This reports a revision that is not a number as invalid, and not as unknown.
     cx.number("revision")?;
     let (binding, policies) = join!(cx.get(binding_path(name)).send(), all_policies(cx));
-    let binding = &binding?;
+    let binding: &api::Binding = &binding?;
+    // A rollback to the oldest kept revision drops that revision. So a form that is sent twice
+    // cannot look it up, and brings the hash of its content instead.
+    if cx.is_post()
+        && cx.value("content") == content(&binding.current)
+        && is_own_change(cx, cx.number("seen")?, &binding.current)
+    {
+        return cx.done(link("binding").with("name", name), Notice::RolledBack);
+    }
     let missing =
         || Failure::not_found(format!("The binding `{name}` has no earlier revision {typed}."));
     let target = revision(cx, binding, "revision").ok_or_else(missing)?;
