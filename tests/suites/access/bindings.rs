@@ -67,6 +67,9 @@ fn a_team_binds_a_builtin_policy_and_is_told_which_bindings_it_may_change() {
         .map(|one| json!([one["name"], one["read_only"]]))
         .collect();
     assert_eq!(listed, [json!(["fixed", true]), json!(["own", null])]);
+    for (name, read_only) in [("fixed", json!(true)), ("own", Value::Null)] {
+        assert_eq!(team.get(&format!("/v1/bindings/{name}")).ok()["read_only"], read_only);
+    }
 }
 
 #[test]

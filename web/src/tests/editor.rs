@@ -15,6 +15,7 @@ fn api(written: Response) -> impl Fn(&Request) -> Response {
         if call.path == "/v1/bindings/cel" {
             body["revision"] = json!(2);
             body["mode"] = json!("enforce");
+            body["read_only"] = json!(false);
             body["settings"] = json!({"rules": ["a ||\n  b\u{202e}", "c"], "messages": ["No"]});
         }
         answer(&body)

@@ -448,3 +448,29 @@ fn a_rollback_that_has_dropped_its_revision_can_be_sent_twice() {
         assert!(page.status == status && page.writes().is_empty(), "{pattern}");
     }
 }
+
+#[test]
+fn a_change_that_would_be_refused_is_not_offered() {
+    let forms = ["bind?", "rules?", "mode?", "unbind?", "rollback?"];
+    for read_only in [false, true] {
+        let api = as_team(api(binding(&json!({"read_only": read_only})), Value::Null));
+        let page = visit(get("binding?name=pay"), &api);
+        let offered = forms.map(|form| page.links().any(|link| link.starts_with(form)));
+        assert_eq!(offered, [!read_only; 5]);
+        for form in forms {
+            let page = visit(get(format!("{form}binding=pay&name=pay&mode=off&revision=1")), &api);
+            assert_eq!(page.body.contains("You cannot change this binding"), read_only, "{form}");
+        }
+    }
+}
+
+#[test]
+fn an_admin_is_warned_before_taking_a_binding_from_its_team() {
+    for form in ["bind?binding=pay", "rules?binding=pay", "mode?name=pay&mode=off"] {
+        let warns = ["team", "admin"].map(|rank| {
+            let page = visit(get(form), api(binding(&json!({"rank": rank})), Value::Null));
+            page.body.contains("Saving raises the binding to your rank, admin")
+        });
+        assert_eq!(warns, [true, false], "{form}");
+    }
+}

@@ -33,12 +33,8 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let all: Vec<_> = catalog.value.bindings().filter(is_shown).collect();
     let all =
         all.into_iter().map(|it| Binding::new(it.name.clone(), it.current.clone(), Vec::new()));
-    let (mut page, caller) = (page(request, all, |binding| &binding.name)?, &request.caller);
-    for binding in &mut page.items {
-        let its_rank = *binding.current.rank.insert(catalog.value.rank(&binding.name));
-        let may_change = caller.role >= Role::Operator && rank(caller) >= its_rank;
-        binding.read_only = !may_change || !is_within(&caller.scope, &binding.current.pattern);
-    }
+    let mut page = page(request, all, |binding| &binding.name)?;
+    page.items.iter_mut().for_each(|it| add_rights(it, &catalog.value, &request.caller));
     if let Some(oldest) = page.items.iter().map(|it| it.current.changed_at).min() {
         let counted = app.statistics.activity(oldest).await;
         page.items.iter_mut().for_each(|it| app.policy_store.add_activity(it, &counted));
@@ -52,13 +48,20 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let name = from_wire::catalog_name("name", request.segment(0))?;
     let catalog = app.policy_store.read().await?;
     let mut binding = shown(&catalog.value, &name, &request.caller)?.clone();
-    binding.current.rank = Some(catalog.value.rank(&name));
+    add_rights(&mut binding, &catalog.value, &request.caller);
     // Read the counts before the list of refused clients. In the other order, the counts could
     // include a refusal that is missing from the list.
     let counted = app.statistics.activity(binding.current.changed_at).await;
     app.policy_store.add_activity(&mut binding, &counted);
     app.policy_store.survey(Inquiry::Binding(name)).await.add_refused(&mut binding);
     Ok(tagged(binding, &request.caller, catalog.revision))
+}
+
+/// Sets the binding's rank, and whether the caller is forbidden to change it.
+fn add_rights(binding: &mut Binding, catalog: &Catalog, caller: &Caller) {
+    let its_rank = *binding.current.rank.insert(catalog.rank(&binding.name));
+    let may_change = caller.role >= Role::Operator && rank(caller) >= its_rank;
+    binding.read_only = !may_change || !is_within(&caller.scope, &binding.current.pattern);
 }
 
 /// A binding, if the caller may see it.

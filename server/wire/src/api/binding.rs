@@ -203,7 +203,7 @@ pub struct Binding {
     /// response to a change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub matches: Option<BindingMatches>,
-    /// Whether the caller is forbidden to change the binding. Present only in a list.
+    /// Whether the caller is forbidden to change the binding. Absent if it may.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
     /// The period that `activity` covers, and its gaps. Absent without `activity`.

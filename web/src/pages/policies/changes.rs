@@ -83,6 +83,16 @@ pub(super) fn revision<'a>(
     binding.earlier.iter().find(|kept| cx.number(key) == Ok(Some(kept.revision)))
 }
 
+/// The visitor's rank, if saving would raise the binding to it.
+pub(super) fn raised_rank(cx: &Context<'_>, binding: &api::Binding) -> Option<api::BindingRank> {
+    let own = match cx.who.as_ref().ok()?.role {
+        api::Role::Admin => api::BindingRank::Admin,
+        _ if cx.has_scope() => api::BindingRank::Team,
+        _ => api::BindingRank::Operator,
+    };
+    (own > binding.current.rank?).then_some(own)
+}
+
 /// Whether the binding has changed while its form was open.
 pub(super) fn is_changed_meanwhile(cx: &Context<'_>, binding: &api::Binding) -> bool {
     matches!(cx.number("seen"), Ok(Some(seen)) if seen != binding.current.revision)

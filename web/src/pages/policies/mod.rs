@@ -100,6 +100,13 @@ struct BindingPage<'a> {
     history: Block<History>,
 }
 
+impl BindingPage<'_> {
+    /// Whether the visitor may use this form, which changes the binding.
+    fn offers(&self, form: &str) -> bool {
+        self.cx.may_open(form) && !self.binding.read_only
+    }
+}
+
 pub(super) async fn binding(cx: &Context<'_>) -> Reply {
     let name = cx.required("name")?;
     let (binding, history) = join!(cx.get(binding_path(name)).send(), History::read(cx, name));
