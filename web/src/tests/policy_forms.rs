@@ -474,3 +474,20 @@ fn an_admin_is_warned_before_taking_a_binding_from_its_team() {
         assert_eq!(warns, [true, false], "{form}");
     }
 }
+
+#[test]
+fn a_check_of_rules_refuses_a_pattern_outside_the_scope() {
+    let api = as_team(api(binding(&json!({})), json!(Backtested::default())));
+    let check = |pattern: &str| {
+        visit(form("rules?check=1", &[("pattern", pattern), ("rule-1", "a")]), &api)
+    };
+    for own in ["pay/**", "pay/1", ""] {
+        assert_says(&check(own), "They have no mistakes");
+    }
+    for other in ["hr/**", "pay*/1", "**"] {
+        assert_says(
+            &check(other),
+            &format!("“Pattern” is {other}, which reaches outside your scope, pay/"),
+        );
+    }
+}

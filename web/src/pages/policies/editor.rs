@@ -30,7 +30,11 @@ pub(crate) async fn editor(cx: &Context<'_>) -> Reply {
     let typed = async { subject.typed(cx, rules.applied_to(subject.rule.settings.clone())?) };
     if let Some(rule) = subject.run_if_posted(cx, typed).await {
         if cx.has_any(&["check"]) {
-            report = cx.run_if_posted(replay(cx, &subject, &rule)).await;
+            let check = async {
+                check_scope(cx, &rule.pattern)?;
+                replay(cx, &subject, &rule).await
+            };
+            report = cx.run_if_posted(check).await;
         } else if let Some(name) = cx.run_if_posted(save(cx, &rule)).await {
             return cx.done(link("binding").with("name", name), Notice::Bound);
         }
@@ -40,4 +44,21 @@ pub(crate) async fn editor(cx: &Context<'_>) -> Reply {
     }
     rules.add_empty_row();
     cx.page(Editor { cx, subject, rules, report })
+}
+
+/// Refuses a pattern that the visitor could not save. The API would back-test it without an error,
+/// on only the requests in the visitor's scope.
+fn check_scope(cx: &Context<'_>, pattern: &str) -> Block<()> {
+    let scopes = cx.who.as_ref().map(|caller| caller.scopes.as_slice()).unwrap_or_default();
+    let covers = |scope: &String| {
+        scope == pattern || (scope.ends_with('/') && pattern.starts_with(scope.as_str()))
+    };
+    if pattern.is_empty() || scopes.is_empty() || scopes.iter().any(covers) {
+        return Ok(());
+    }
+    let detail = format!(
+        "`pattern` is `{pattern:.64}`, which reaches outside your scope, `{}`.",
+        scopes.join("`, `")
+    );
+    Err(Failure::invalid("pattern", detail))
 }
