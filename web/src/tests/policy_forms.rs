@@ -491,3 +491,17 @@ fn a_check_of_rules_refuses_a_pattern_outside_the_scope() {
         );
     }
 }
+
+#[test]
+fn a_comma_splits_no_rule_and_no_message() {
+    let api = api(binding(&json!({"settings": {"rules": ["a", "b"]}})), Value::Null);
+    let shown = unescape(&visit(get("bind?binding=pay"), &api).body);
+    assert!(shown.contains(r#"value="["a","b"]""#));
+    for (typed, saved) in [("f(a, b)", json!(["f(a, b)"])), (r#"["a","b"]"#, json!(["a", "b"]))] {
+        let fields = [("seen", "2"), ("set.rules", typed), ("reason", "why")];
+        assert_eq!(
+            sent(&visit(form("bind?binding=pay", &fields), &api))["settings"]["rules"],
+            saved
+        );
+    }
+}

@@ -10,6 +10,10 @@ use api::SettingValue::{self, Flag, Int, Text, Texts};
 use leasehold_times::duration;
 use serde::de::DeserializeOwned;
 
+/// A type that only the forms know: a list of texts that often contain commas. Its field holds one
+/// text, or a JSON list.
+pub(super) const PHRASES: &str = "phrases";
+
 /// The name of a value's type, as a policy's description of its settings writes it.
 pub(super) fn kind(value: &SettingValue) -> &'static str {
     match value {
@@ -60,6 +64,15 @@ pub(super) fn show(value: &SettingValue) -> String {
     if survives { plain } else { json!(value).to_string() }
 }
 
+/// Writes a value for a field of the type `kind`.
+pub(super) fn show_as(kind: &str, value: &SettingValue) -> String {
+    match value {
+        Text(text) if kind == PHRASES => json!([text]).to_string(),
+        Texts(texts) if kind == PHRASES => json!(texts).to_string(),
+        _ => show(value),
+    }
+}
+
 /// Writes a list as [`show`] does, but an empty list as an empty field.
 pub(super) fn show_list(texts: &[String]) -> String {
     if texts.is_empty() { String::new() } else { show(&Texts(texts.to_vec())) }
@@ -100,6 +113,10 @@ fn parse(key: &str, kind: &str, text: &str) -> Result<SettingValue, &'static str
         "texts" if text.starts_with('[') => {
             serde_json::from_str(text).map(Texts).or(Err(r#"a list like `a, b` or `["a", "b"]`"#))
         }
+        PHRASES if text.starts_with('[') => {
+            serde_json::from_str(text).map(Texts).or(Err(r#"a list like `["a", "b"]`"#))
+        }
+        PHRASES => Ok(Texts(vec![text.to_owned()])),
         "texts" => {
             let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
             Ok(Texts(items.map(str::to_owned).collect()))

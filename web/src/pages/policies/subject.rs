@@ -68,8 +68,12 @@ impl Subject {
                 settings.push(api::SettingHelp { key, kind, required: false, default: None, help });
             }
         }
-        let fields = settings.into_iter().map(|setting| {
-            let text = rule.settings.get(&setting.key).map(fields::show).unwrap_or_default();
+        let fields = settings.into_iter().map(|mut setting| {
+            if policy.name == super::rules::POLICY && setting.kind == "texts" {
+                setting.kind = fields::PHRASES.into();
+            }
+            let stored = rule.settings.get(&setting.key);
+            let text = stored.map(|it| fields::show_as(&setting.kind, it)).unwrap_or_default();
             let text = cx.value_or(&format!("set.{}", setting.key), text);
             (setting, text)
         });
