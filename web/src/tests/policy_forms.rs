@@ -505,3 +505,11 @@ fn a_comma_splits_no_rule_and_no_message() {
         );
     }
 }
+
+#[test]
+fn an_old_version_that_was_uploaded_again_is_not_called_the_newest() {
+    let api = edited(api(binding(&json!({})), Value::Null), "/v1/policies", |page| {
+        page["items"][0]["versions"][1]["version"] = json!(1);
+    });
+    assert_says(&visit(get("binding?name=pay"), api), "cel@1 was uploaded again after version 2");
+}
