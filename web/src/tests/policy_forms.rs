@@ -513,3 +513,16 @@ fn an_old_version_that_was_uploaded_again_is_not_called_the_newest() {
     });
     assert_says(&visit(get("binding?name=pay"), api), "cel@1 was uploaded again after version 2");
 }
+
+#[test]
+fn a_binding_that_is_off_keeps_the_counts_of_the_period() {
+    let api = edited(api(binding(&json!({"mode": "off"})), Value::Null), "/v1/verdicts", |it| {
+        it["bindings"][0]["name"] = json!("pay");
+    });
+    assert!(
+        visit(get("policies"), &api)
+            .body
+            .contains(r#"<td class="num">10</td><td class="num">2</td>"#)
+    );
+    assert_says(&visit(get("mode?name=pay&mode=enforce"), &api), "The binding is off");
+}

@@ -52,11 +52,18 @@ impl History {
         total
     }
 
-    /// The verdicts of a binding in its present mode.
+    /// The verdicts of a binding in its present mode, or in both modes if it is off.
     pub(super) fn of(&self, binding: &api::Binding) -> VerdictCounts {
-        let is_shadow = binding.current.mode == BindingMode::Shadow;
-        let row = self.0.bindings.iter().find(|row| row.name == binding.name);
-        row.map(|row| if is_shadow { row.shadow } else { row.enforced }).unwrap_or_default()
+        let mut total = VerdictCounts::default();
+        if let Some(row) = self.0.bindings.iter().find(|row| row.name == binding.name) {
+            if binding.current.mode != BindingMode::Shadow {
+                total.merge(&row.enforced);
+            }
+            if binding.current.mode != BindingMode::Enforce {
+                total.merge(&row.shadow);
+            }
+        }
+        total
     }
 
     pub(super) fn chart(&self, cx: &Context<'_>, mode: &BindingMode) -> String {
