@@ -21,6 +21,7 @@ use leasehold_wire::api::{Code, Page, Problem, Stats};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::cell::{Cell, RefCell};
+use std::cmp::Ordering;
 use std::fmt::Display;
 
 /// The timeout of an ordinary read.
@@ -150,6 +151,20 @@ pub(crate) struct List<T> {
     pub(crate) sizes: Vec<(u64, Link)>,
 }
 
+impl<T> List<T> {
+    fn new(
+        input: &Input,
+        here: Link,
+        limit: u64,
+        items: Vec<T>,
+        total: Option<u64>,
+        next: Option<Link>,
+    ) -> Self {
+        let sizes = PAGE_SIZES.map(|size| (size, here.with("limit", size))).into();
+        Self { items, total, limit, next, sizes, first: input.has_any(&["cursor"]).then_some(here) }
+    }
+}
+
 /// A request to the API, before it is sent.
 #[derive(Clone)]
 #[must_use]
@@ -267,14 +282,26 @@ impl<'a> Call<'a> {
         let (input, here) = (self.input, self.here.clone());
         let limit = input.number("limit")?.unwrap_or(PAGE_SIZE_DEFAULT);
         let page: Page<'_, T> = self.query("limit", limit).query("cursor", cursor).send().await?;
-        Ok(List {
-            items: page.items,
-            total: page.total,
-            limit,
-            next: page.next_cursor.map(|cursor| here.with("cursor", cursor)),
-            sizes: PAGE_SIZES.map(|size| (size, here.with("limit", size))).into(),
-            first: input.has_any(&["cursor"]).then_some(here),
-        })
+        let next = page.next_cursor.map(|cursor| here.with("cursor", cursor));
+        Ok(List::new(input, here, limit, page.items, page.total, next))
+    }
+
+    /// Like `list`, but in an order that the API does not offer. It reads the whole list, which may
+    /// have at most `max` items. Its cursor is the number of items to skip.
+    pub(crate) async fn sorted_list<T: DeserializeOwned>(
+        self,
+        max: usize,
+        order: fn(&T, &T) -> Ordering,
+    ) -> Block<List<T>> {
+        let (input, here) = (self.input, self.here.clone());
+        let limit = input.number("limit")?.unwrap_or(PAGE_SIZE_DEFAULT).max(1);
+        let skipped = input.number("cursor")?.unwrap_or(0);
+        let mut all: Vec<T> = self.all(max).await?;
+        all.sort_by(order);
+        let (total, end) = (all.len() as u64, skipped.saturating_add(limit));
+        let items = all.into_iter().skip(skipped as usize).take(limit as usize).collect();
+        let next = (end < total).then(|| here.with("cursor", end));
+        Ok(List::new(input, here, limit, items, Some(total), next))
     }
 
     /// Reads every page of a list, and fails if it has more than `max` items. It never returns a

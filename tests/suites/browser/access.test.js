@@ -35,7 +35,7 @@ for (const js of [true, false]) {
     await enter(page.getByRole("link", { name: "Create credential" }));
     await type(page.getByLabel("Principal"), principal);
     await page.getByLabel("Role").selectOption("viewer");
-    await type(page.getByLabel("Scope"), "pay/");
+    await type(page.getByLabel("Scope"), "pay/, a-team-with-a-long-name/, and-another/");
     await type(page.getByLabel("Reason"), "a new colleague");
     const create = page.getByRole("button", { name: "Create" });
     // Only the answer to the first click has the secret.
@@ -43,6 +43,10 @@ for (const js of [true, false]) {
     const secret = await page.getByLabel("Secret").inputValue();
     await enter(page.getByRole("link", { name: "Done" }));
     await shows(page, principal);
+    const cut = await page.$$eval("#credentials td", (cells) =>
+      cells.filter((cell) => cell.scrollWidth > cell.clientWidth + 1).map((cell) => cell.textContent),
+    );
+    assert.deepEqual(cut, []);
     if (js) await assertAccessible(page);
 
     const other = await open(t, node.ui("locks"), { js, allow: /status of 401/ });

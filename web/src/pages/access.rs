@@ -40,12 +40,16 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let period = Period::read(cx, api::Journal::KEPT_MS)?;
     let failed = period.get(cx, "/v1/journal").query("kind", api::JournalKind::Access);
     let (credentials, visitors, failed) = join!(
-        cx.get("/v1/credentials").list(),
+        cx.get("/v1/credentials").sorted_list(CREDENTIALS_MAX, by_principal),
         cx.get("/v1/access").send(),
         failed.query("limit", FAILED_SHOWN).send(),
     );
     let failed = failed.map(api::Journal::merged);
     cx.page(Page { cx, who, credentials, visitors, period, failed })
+}
+
+fn by_principal(one: &api::Credential, other: &api::Credential) -> std::cmp::Ordering {
+    (&one.principal, one.created_at).cmp(&(&other.principal, other.created_at))
 }
 
 #[derive(Template)]

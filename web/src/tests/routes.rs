@@ -1,7 +1,7 @@
 //! What holds for every route, whatever the API answers and whatever was typed.
 
 use super::fake::{
-    ODD_NAMES, Visit, answer, form, get, multipart, problem, sample, unescape, url, visit,
+    ODD_NAMES, Visit, answer, edited, form, get, multipart, problem, sample, unescape, url, visit,
 };
 use super::values::random_texts;
 use crate::message::find;
@@ -350,4 +350,21 @@ fn the_cluster_page_shows_a_limit_of_bytes_with_its_unit() {
     let cells = r#"<td class="num">1 B</td><td class="num">1 B</td>"#;
     assert!(html("memory_max_bytes").contains(cells));
     assert!(!html("grants_max").contains(cells));
+}
+
+#[test]
+fn the_credentials_are_sorted_by_principal_across_pages() {
+    let api = edited(healthy, "/v1/credentials", |page| {
+        let named = ["cleo", "ana", "bob"].map(|principal| {
+            let mut credential = page["items"][0].clone();
+            credential["principal"] = json!(principal);
+            credential
+        });
+        page["items"] = json!(named);
+    });
+    let first = visit(get("access?limit=2"), &api);
+    let [ana, bob, cleo] = [">ana<", ">bob<", ">cleo<"].map(|name| first.body.find(name));
+    assert!(ana.is_some() && ana < bob && cleo.is_none());
+    let second = visit(get(first.link("access?limit=2&cursor=")), &api).body;
+    assert!(second.contains(">cleo<") && !second.contains(">bob<"));
 }
