@@ -89,12 +89,17 @@ impl Overview<'_> {
         Quorum::of(cluster, |node| node.voter).words()
     }
 
-    /// Whether the cluster has a leader, but no clients and no record of an ended grant. The page
-    /// then shows how to acquire a first lock.
-    fn is_unused(&self) -> bool {
+    /// Whether to show how to acquire a first lock: the cluster has a leader, but no clients and no
+    /// record of an ended grant, and the visitor may acquire any lock.
+    fn invites_first_lock(&self) -> bool {
+        let is_viewer = self.cx.who.as_ref().is_ok_and(|who| who.role < api::Role::Client);
         let Ok(stats) = &self.cx.stats else { return false };
         let has_no_history = stats.usage.iter().any(|it| it.name == "history_max" && it.used == 0);
-        stats.leader.is_some() && stats.clients == 0 && has_no_history
+        stats.leader.is_some()
+            && stats.clients == 0
+            && has_no_history
+            && !is_viewer
+            && !self.cx.has_scope()
     }
 
     fn locks(&self, stats: &api::Stats<'_>) -> String {

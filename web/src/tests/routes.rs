@@ -368,3 +368,20 @@ fn the_credentials_are_sorted_by_principal_across_pages() {
     let second = visit(get(first.link("access?limit=2&cursor=")), &api).body;
     assert!(second.contains(">cleo<") && !second.contains(">bob<"));
 }
+
+#[test]
+fn the_first_command_has_the_scheme_and_the_credential_and_is_not_for_a_viewer() {
+    let command =
+        r#"-H "Authorization: Bearer $LEASEHOLD_CREDENTIAL" https://locks:7070/acquire-lock"#;
+    for role in ["admin", "viewer"] {
+        let api = edited(healthy, "/v1/stats", |stats| {
+            (stats["clients"], stats["usage"][0]["used"]) = (json!(0), json!(0));
+            stats["usage"][0]["name"] = json!("history_max");
+        });
+        let api = edited(api, "/v1/whoami", |caller| caller["role"] = json!(role));
+        let headers = [("host", "locks:7070"), ("x-forwarded-proto", "https")];
+        let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let page = visit(Request { headers, ..get("") }, api);
+        assert_eq!(page.body.contains(command), role == "admin");
+    }
+}
