@@ -32,10 +32,14 @@
     }
   });
 
-  // A double click would send a form twice, and the browser would show only the second answer.
-  document.addEventListener("click", (event) => {
-    const isButton = /** @type {Element} */ (event.target).matches("form[method=post] button");
-    if (isButton && event.detail > 1) event.preventDefault();
+  // A double click or a second Enter would send a form twice, and the browser would show only the
+  // second answer. The guard ends by itself, because the reader may have stopped the request.
+  let sentAt = -Infinity;
+  addEventListener("pageshow", () => (sentAt = -Infinity));
+  document.addEventListener("submit", (event) => {
+    if (!(/** @type {Element} */ (event.target).matches("[method=post]"))) return;
+    if (event.timeStamp - sentAt < FETCH_TIMEOUT_MS) event.preventDefault();
+    else sentAt = event.timeStamp;
   });
 
   document.addEventListener("keydown", (event) => {

@@ -79,3 +79,21 @@ for (const js of [true, false]) {
     await shows(page, "Secret or JWT");
   });
 }
+
+test("a second Enter does not hide the secret of a new credential", async (t) => {
+  const page = await open(t, node.ui("create-credential"));
+  await signIn(page, admin);
+  await type(page.getByLabel("Principal"), "impatient");
+  await type(page.getByLabel("Reason"), "a slow link");
+  // Both happen before the answer can arrive.
+  const wasSent = await page.$eval("main form", (/** @type {HTMLFormElement} */ form) => {
+    /** @type {boolean[]} */
+    const sent = [];
+    addEventListener("submit", (event) => sent.push(!event.defaultPrevented));
+    form.requestSubmit();
+    form.requestSubmit();
+    return sent;
+  });
+  assert.deepEqual(wasSent, [true, false]);
+  assert.match(await page.getByLabel("Secret").inputValue(), /^lhs_/);
+});
