@@ -129,8 +129,9 @@
    * Morphs the page into its fresh copy. Returns a note for the reader if a change was held back,
    * and otherwise an empty string.
    * @param {Document} fresh
+   * @param {boolean} isDenied Whether the reader has lost access, so that nothing may be held back.
    */
-  function update(fresh) {
+  function update(fresh, isDenied) {
     // If the regions differ, an error page has replaced the page, or the page has come back. The
     // whole main element is then morphed.
     const [before, after] = [document, fresh].map((page) => ids(page.querySelectorAll(REGIONS)));
@@ -141,7 +142,7 @@
       : document.querySelector("tr:hover");
     const top = pointed?.getBoundingClientRect().top ?? 0;
     const focused = /** @type {HTMLElement | null} */ (document.querySelector(":focus-visible"));
-    const selection = getSelection();
+    const selection = isDenied ? null : getSelection();
     let note = "";
 
     for (const region of document.querySelectorAll(regions)) {
@@ -204,11 +205,12 @@
     answer = (await response?.text().catch(() => "")) ?? "";
     fetching = false;
     if (paused) return;
+    const isDenied = [401, 403].includes(response?.status ?? 0);
     // Every page of the dashboard has this id, including its error pages, which are shown. Any
     // other response, such as the error page of a proxy, is not shown.
     if (answer.includes('id="live-status"')) {
-      show("Live", update(new DOMParser().parseFromString(answer, "text/html")));
-    } else if (response?.type === "opaqueredirect" || [401, 403].includes(response?.status ?? 0)) {
+      show("Live", update(new DOMParser().parseFromString(answer, "text/html"), isDenied));
+    } else if (response?.type === "opaqueredirect" || isDenied) {
       show("Refused", "A proxy requires you to sign in. The page is out of date.");
     } else {
       show("Offline", "This node does not answer. The page is out of date. Retrying…");

@@ -64,6 +64,8 @@ for (const js of [true, false]) {
       assert.match(await page.locator("tr", { hasText: job.resource }).first().innerText(), /No access/);
     }
 
+    // Selected text holds back an update, but not the end of access.
+    await other.getByRole("link", { name: `pay/${js}` }).selectText();
     const row = page.locator("#credentials tr", { hasText: principal });
     await enter(row.getByRole("link", { name: "Revoke" }));
     await type(page.getByLabel("Reason"), "has left");
