@@ -112,10 +112,11 @@ pub(super) async fn create(cx: &Context<'_>) -> Reply {
 }
 
 /// Reads a comma-separated list of scopes. To the API an empty list of scopes means all locks, so a
-/// field that has only commas is refused, and only an empty field gives an empty list.
+/// field that has only commas or spaces is refused, and only an empty field gives an empty list.
 fn scopes<'a>(cx: &'a Context<'_>, key: &str) -> Block<Vec<&'a str>> {
-    let typed = cx.value(key);
-    let scopes: Vec<_> = typed.split(',').map(str::trim).filter(|it| !it.is_empty()).collect();
+    let typed = cx.raw(key);
+    let scopes: Vec<_> =
+        cx.value(key).split(',').map(str::trim).filter(|it| !it.is_empty()).collect();
     if scopes.is_empty() && !typed.is_empty() {
         let detail = format!("`{key}` is `{typed:.64}`, which names no prefix and no lock.");
         return Err(Failure::invalid(key, detail));

@@ -299,10 +299,11 @@ fn warnings(settings: &AccessSettings, credential: &Credential) -> Vec<String> {
 
 /// Warns of a scope that is probably meant as several scopes, or as a prefix.
 fn scope_warning(scope: &str) -> Option<String> {
-    if scope.contains(char::is_whitespace) {
+    if let Some(found) = scope.chars().find(|it| it.is_whitespace() || *it == ';') {
+        let sign = if found == ';' { "semicolon" } else { "space" };
         return Some(format!(
-            "`{scope}` is a single scope, which covers only names with that space in them: a \
-             space does not separate scopes"
+            "`{scope}` is a single scope, which covers only names with that {sign} in them: a \
+             {sign} does not separate scopes"
         ));
     }
     // Only a slash makes a prefix. For a scope like `payments:`, the advice to add a slash would be
@@ -330,6 +331,7 @@ mod tests {
             assert!(warning(scope).ends_with("your lock names with slashes"), "{scope}");
         }
         assert!(warning("a/ b/").starts_with("`a/ b/` is a single scope"));
+        assert!(warning("a/;b/").ends_with("a semicolon does not separate scopes"));
         assert_eq!(scope_warning("payments/"), None);
         assert_eq!(scope_warning("jobs/nightly"), None);
     }
