@@ -385,3 +385,16 @@ fn the_first_command_has_the_scheme_and_the_credential_and_is_not_for_a_viewer()
         assert_eq!(page.body.contains(command), role == "admin");
     }
 }
+
+#[test]
+fn no_transfer_is_offered_without_a_leader() {
+    for leader in [json!(1), Value::Null] {
+        let api = edited(healthy, "/v1/cluster", |cluster| {
+            cluster["leader"] = leader.clone();
+            cluster["nodes"][0]["role"] = json!("follower");
+        });
+        let page = visit(get("transfer"), api).body;
+        let offers = ["Requests pause", "leadership</button>"].map(|it| page.contains(it));
+        assert_eq!(offers, [!leader.is_null(); 2]);
+    }
+}
