@@ -246,6 +246,17 @@ impl Index {
         of_client(&self.items, client, after, Piece(0))
     }
 
+    /// Like [`Self::items_of`], but skips the grants without reading them.
+    pub(crate) fn tickets_of(
+        &self,
+        client: &ClientId,
+        after: Option<Piece>,
+    ) -> impl Iterator<Item = Piece> + use<'_> {
+        let single = self.items_of(client, after).take_while(|it| it.0 < Piece::GRANT);
+        let explicit = self.items_of(client, after.max(Some(Piece(Piece::ON_MANY - 1))));
+        single.chain(explicit.take_while(|it| it.0 & Piece::GRANT == 0))
+    }
+
     /// The tickets and grants of a client below `before`, descending.
     pub(crate) fn items_of_downwards(
         &self,

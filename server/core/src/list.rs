@@ -55,6 +55,8 @@ pub struct LockFilter {
     pub held: bool,
     /// Only locks with waiters.
     pub contended: bool,
+    /// Only the locks that `client` waits for. It has no effect without a client.
+    pub awaited: bool,
     /// The cursor from the previous page.
     pub after: Option<LocksAfter>,
 }
@@ -255,7 +257,7 @@ impl LockTable {
             }
             let found = self.lock_of(piece.item()).filter(|(name, lock)| {
                 filter.matches(self, name, lock)
-                    && self.is_first_item(client, piece, name, lock, &mut page.scanned)
+                    && self.is_first_item(client, filter, piece, name, lock, &mut page.scanned)
             });
             let found = found.and_then(|(name, lock)| pick(name, lock, piece.item()));
             if !page.advance(LocksAfter::Piece(piece), found) {
@@ -276,6 +278,9 @@ impl LockTable {
         filter: &LockFilter,
         after: Option<Piece>,
     ) -> Box<dyn Iterator<Item = Piece> + 'a> {
+        if filter.awaited {
+            return Box::new(self.state.index.tickets_of(client, after));
+        }
         let of_client = || self.state.index.items_of(client, after);
         if of_client().nth(FEW).is_none() {
             return Box::new(of_client());
@@ -302,7 +307,7 @@ impl LockTable {
     /// that no later page repeats the lock, it is shown only at the client's first grant on it, or
     /// at its first ticket if it has no grant there. Grants take precedence because a new ticket
     /// can sort before the cursor. If that ticket counted as the first item, the list would never
-    /// show a lock that the client holds all along.
+    /// show a lock that the client holds all along. In a list of awaited locks, only tickets count.
     ///
     /// We could search for an earlier item either among the lock's items or among the client's, and
     /// either set may be very large. So we read both side by side, and stop when the shorter one
@@ -311,6 +316,7 @@ impl LockTable {
     fn is_first_item(
         &self,
         client: &ClientId,
+        filter: &LockFilter,
         piece: Piece,
         name: &ResourceName,
         lock: &Lock,
@@ -320,8 +326,9 @@ impl LockTable {
             return true;
         }
         let rank = |piece: Piece| (matches!(piece.item(), Item::Ticket(_)), piece);
-        let is_earlier = |item| {
-            self.item_of(item).is_some_and(|(on, of)| on == name && of.client == *client)
+        let is_earlier = |item: Item| {
+            (!filter.awaited || matches!(item, Item::Ticket(_)))
+                && self.item_of(item).is_some_and(|(on, of)| on == name && of.client == *client)
                 && self.piece_of(item).is_some_and(|it| rank(it) < rank(piece))
         };
         let index = &self.state.index;

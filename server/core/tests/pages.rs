@@ -49,6 +49,7 @@ impl Choice {
             election: [true, false].get(self.of(8)).copied(),
             held: self.of(4) == 0,
             contended: self.of(4) == 0,
+            awaited: self.of(3) == 0,
             after: None,
         }
     }
@@ -124,7 +125,7 @@ fn wanted(naive: &Naive, filter: &LockFilter, name: &ResourceName) -> bool {
         Some(slash) => &text[..slash],
     };
     let of_client = |client: &ClientId| {
-        holders.iter().any(|grant| grant.owner.client == *client)
+        (!filter.awaited && holders.iter().any(|grant| grant.owner.client == *client))
             || line.iter().any(|ticket| ticket.owner.client == *client)
     };
     filter.scope.covers(text)

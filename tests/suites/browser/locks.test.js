@@ -94,7 +94,8 @@ test("a lock shows renewals, its policy, why a client waits, and a deadlock", as
   await node.enqueue("why/a", "c");
   await node.enqueue("why/a", "b");
   const page = await open(t, node.ui("client", { client_id: "b" }), { js: false });
-  await follow(page, "Why?");
+  await page.locator("#waits").getByRole("link", { name: "Why?" }).click();
+  await page.waitForURL(/lock\?/);
   await shows(page, "b is behind 1 waiter: c.");
   await shows(page, "Not yet");
   await shows(page, "limits@1");

@@ -111,6 +111,7 @@ fn next_gives_each_lock_once_in_every_order_and_with_every_filter() {
         "",
         "&client_id=twice",
         "&client_id=twice&state=contended",
+        "&client_id=twice&state=awaited",
         "&client_id=twice&search=A",
         "&search=A",
         "&prefix=pool/a",
@@ -204,6 +205,26 @@ fn every_sharer_of_a_crowded_lock_can_be_reached_and_released() {
     }
     let page = open(&mut client, "client?client_id=writer");
     assert!(page.contains(">Waiting<") && !page.contains("Force release"), "{page}");
+}
+
+#[test]
+fn a_clients_page_begins_with_its_waits_also_for_its_own_lock() {
+    let server = server();
+    let mut client = server.client();
+    client.acquire_all((0..60).map(|n| format!("own/{n}")), "bulk", HOUR_MS);
+    client.acquire(&ask("theirs", "other", HOUR_MS)).token();
+    let lease = client.open_lease("bulk", HOUR_MS);
+    let _waiters = [
+        ask("own/0", "other", HOUR_MS),
+        ask("own/59", "bulk", HOUR_MS),
+        ask_on("theirs", "bulk", &lease),
+    ]
+    .map(|request| server.enqueue(&request, 1));
+    let waits = rows(&mut client, "client?client_id=bulk&limit=200", "wait");
+    assert_eq!(waits.len(), 2, "{waits:?}");
+    for (row, name) in waits.iter().zip(["own%2F59", "theirs"]) {
+        assert_eq!(link(row, ">Why?"), Some(format!("lock?resource={name}&client_id=bulk")));
+    }
 }
 
 #[test]

@@ -10,6 +10,8 @@ use super::prelude::*;
 
 /// How many leases a client's page shows. It links to the list of leases for the rest.
 const LEASES_SHOWN: usize = 10;
+/// How many awaited locks a client's page shows. It links to the list of locks for the rest.
+const WAITS_SHOWN: usize = 10;
 /// How many attempts a client's page shows. It links to the page `job` for more.
 const ATTEMPTS_SHOWN: usize = 20;
 
@@ -34,6 +36,8 @@ struct Client<'a> {
     name: &'a str,
     /// One summary for each principal (authenticated identity) that uses this client id.
     summaries: Block<api::Page<'a, api::ClientSummary<'a>>>,
+    /// The locks that the client waits for. In `locks` they may be far from the first page.
+    waits: Block<api::Page<'a, api::LockSummary<'a>>>,
     locks: Block<List<api::LockSummary<'a>>>,
     leases: Block<api::Page<'a, api::Lease<'a>>>,
     period: Period,
@@ -51,8 +55,9 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let name = cx.required("client_id")?;
     let period = Period::read(cx, api::Journal::KEPT_MS)?;
     let get = |path| cx.get(path).query("client_id", name);
-    let (summaries, locks, leases, attempts) = join!(
+    let (summaries, waits, locks, leases, attempts) = join!(
         get("/v1/clients").send(),
+        get("/v1/locks").query("state", "awaited").query("limit", WAITS_SHOWN).send(),
         get("/v1/locks").list(),
         get("/v1/leases").query("limit", LEASES_SHOWN).send(),
         attempts::read(cx, period, ATTEMPTS_SHOWN),
@@ -60,6 +65,6 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     match locks {
         // The query itself is invalid, so the whole page fails.
         Err(failure) if failure.status == 400 => Err(failure),
-        _ => cx.page(Client { cx, name, summaries, locks, leases, period, attempts }),
+        _ => cx.page(Client { cx, name, summaries, waits, locks, leases, period, attempts }),
     }
 }

@@ -47,7 +47,11 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
 
 fn filter(request: &Request<'_>) -> Result<LocksFilter, Invalid> {
     let query = request.query()?;
-    let states = [("held", LockState::Held), ("contended", LockState::Contended)];
+    let states = [
+        ("held", LockState::Held),
+        ("contended", LockState::Contended),
+        ("awaited", LockState::Awaited),
+    ];
     let filter = LocksFilter {
         scope: request.caller.read_scope.clone(),
         prefix: query.text("prefix").map(from_wire::prefix).transpose()?,

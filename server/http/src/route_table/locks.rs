@@ -158,8 +158,9 @@ pub(super) fn rows() -> Vec<Row> {
                 words(
                     "state",
                     "The state to filter by: `held` locks have a holder, and `contended` locks \
-                     have waiters.",
-                    &["held", "contended"],
+                     have waiters. With `awaited`, the client in `client_id`, if any, must be one \
+                     of the waiters.",
+                    &["held", "contended", "awaited"],
                 ),
                 words(
                     "kind",

@@ -63,6 +63,8 @@ pub enum LockState {
     Held,
     /// It has a waiter.
     Contended,
+    /// The filter's client waits for it, or anybody if the filter has no client.
+    Awaited,
 }
 
 /// A lock in a list.
@@ -155,7 +157,8 @@ impl LocksFilter {
             domain: self.domain,
             client: self.client,
             held: self.state == Some(LockState::Held),
-            contended: self.state == Some(LockState::Contended),
+            contended: matches!(self.state, Some(LockState::Contended | LockState::Awaited)),
+            awaited: self.state == Some(LockState::Awaited),
             election: self.election,
             after: self.after,
         }
