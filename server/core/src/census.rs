@@ -42,7 +42,8 @@ impl Census {
     /// `max` locks, or more than `max` grants and tickets.
     #[must_use]
     pub fn take(table: &LockTable, filter: &LockFilter, max: usize) -> Option<Self> {
-        let locks = table.scan_locks(filter, Page::bounded(max, max), |name, it| Some((name, it)));
+        let locks =
+            table.scan_locks(filter, Page::bounded(max, max), |name, it, _| Some((name, it)));
         let sizes = locks.items.iter().map(|(_, lock)| lock.holders.len() + lock.queue_len());
         if locks.next.is_some() || sizes.sum::<usize>() > max {
             return None;

@@ -35,7 +35,7 @@ const OWNER_ITEMS_MAX: usize = 256;
 /// reads those instead of a larger number of the client's items.
 const FEW: usize = 256;
 /// The most holders that a list shows for each lock.
-pub(crate) const HOLDERS_SHOWN: usize = 8;
+const HOLDERS_SHOWN: usize = 8;
 
 /// Selects the locks that meet all conditions.
 #[derive(Debug, Clone, Default)]
@@ -171,34 +171,35 @@ impl LockTable {
     /// the holders that are shown.
     #[must_use]
     pub fn locks(&self, filter: &LockFilter, limit: usize) -> Slice<LockView, LocksAfter> {
-        let view = |name, lock| self.view_of(name, lock, HOLDERS_SHOWN, 0);
-        let Some(client) = &filter.client else {
-            return self.locks_by_name(filter, Page::new(limit), |name, it| Some(view(name, it)));
-        };
-        self.locks_of(client, filter, Page::new(limit), |name, lock, item| {
-            let mut view = view(name, lock);
-            // Only the holders with the lowest tokens are shown. If the client's grant is not among
-            // them, it replaces the last one.
-            if let Item::Grant(token) = item
-                && let Some(last) = view.holders.last_mut().filter(|last| last.token < token)
-            {
-                *last = Arc::clone(self.grant(token)?);
-            }
-            Some(view)
-        })
+        let view = |name, lock, item| Some(self.listed(name, lock, item));
+        self.scan_locks(filter, Page::new(limit), view)
+    }
+
+    /// A lock as a list shows it. Only the holders with the lowest tokens are shown. If `item` is a
+    /// grant that is not among them, it replaces the last one.
+    pub(crate) fn listed(&self, name: &ResourceName, lock: &Lock, item: Option<Item>) -> LockView {
+        let mut view = self.view_of(name, lock, HOLDERS_SHOWN, 0);
+        if let Some(Item::Grant(token)) = item
+            && let Some(last) = view.holders.last_mut().filter(|last| last.token < token)
+            && let Some(grant) = self.grant(token)
+        {
+            *last = Arc::clone(grant);
+        }
+        view
     }
 
     /// Scans the locks that match `filter`, and adds the result of `pick` for each to `page`, until
-    /// the page is full. `pick` can skip a lock by returning `None`.
+    /// the page is full. `pick` can skip a lock by returning `None`. If the filter names a client,
+    /// `pick` also gets that client's first item on the lock.
     pub(crate) fn scan_locks<'a, T>(
         &'a self,
         filter: &LockFilter,
         page: Page<T, LocksAfter>,
-        pick: impl Fn(&'a ResourceName, &'a Lock) -> Option<T>,
+        pick: impl Fn(&'a ResourceName, &'a Lock, Option<Item>) -> Option<T>,
     ) -> Slice<T, LocksAfter> {
         match &filter.client {
-            Some(client) => self.locks_of(client, filter, page, |name, lock, _| pick(name, lock)),
-            None => self.locks_by_name(filter, page, pick),
+            Some(client) => self.locks_of(client, filter, page, pick),
+            None => self.locks_by_name(filter, page, |name, lock| pick(name, lock, None)),
         }
     }
 
@@ -245,7 +246,7 @@ impl LockTable {
         client: &ClientId,
         filter: &LockFilter,
         mut page: Page<T, LocksAfter>,
-        pick: impl Fn(&'a ResourceName, &'a Lock, Item) -> Option<T>,
+        pick: impl Fn(&'a ResourceName, &'a Lock, Option<Item>) -> Option<T>,
     ) -> Slice<T, LocksAfter> {
         let after = match filter.after {
             Some(LocksAfter::Piece(piece)) => Some(piece),
@@ -259,7 +260,7 @@ impl LockTable {
                 filter.matches(self, name, lock)
                     && self.is_first_item(client, filter, piece, name, lock, &mut page.scanned)
             });
-            let found = found.and_then(|(name, lock)| pick(name, lock, piece.item()));
+            let found = found.and_then(|(name, lock)| pick(name, lock, Some(piece.item())));
             if !page.advance(LocksAfter::Piece(piece), found) {
                 return page.cut();
             }

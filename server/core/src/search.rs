@@ -5,10 +5,10 @@
 //! position in the sort order stays the same meanwhile.
 
 use crate::ids::Token;
-use crate::list::{HOLDERS_SHOWN, LockFilter, LocksAfter, Page, Slice};
+use crate::list::{LockFilter, LocksAfter, Page, Slice};
 use crate::machine::LockTable;
 use crate::name::ResourceName;
-use crate::state::Lock;
+use crate::state::{Item, Lock};
 use crate::view::LockView;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -164,7 +164,7 @@ impl LockSearch {
                 && let Some(lock) = table.state.locks.get(name)
                 && self.filter.matches(table, name, lock)
             {
-                self.offer(table, name, lock);
+                self.offer(table, name, lock, None);
             }
         }
         false
@@ -183,9 +183,10 @@ impl LockSearch {
             filter.contended |= filter.client.is_none();
         }
         let belongs = |lock| source != Source::Names || self.order.rank(lock) == UNRANKED;
-        let found = |name, lock| (belongs(lock) && self.finds(name)).then_some((name, lock));
+        let found =
+            |name, lock, item| (belongs(lock) && self.finds(name)).then_some((name, lock, item));
         let slice = table.scan_locks(&filter, Page::bounded(wanted, entries), found);
-        slice.items.into_iter().for_each(|(name, lock)| self.offer(table, name, lock));
+        slice.items.into_iter().for_each(|(name, lock, item)| self.offer(table, name, lock, item));
         self.position = slice.next;
         self.position.is_none()
     }
@@ -198,11 +199,11 @@ impl LockSearch {
         self.best.len() > self.limit
     }
 
-    fn offer(&mut self, table: &LockTable, name: &ResourceName, lock: &Lock) {
+    fn offer(&mut self, table: &LockTable, name: &ResourceName, lock: &Lock, item: Option<Item>) {
         let key = (self.order.rank(lock), name.clone());
         let worst = self.best.keys().next_back().filter(|_| self.is_full());
         if Some(&key) > self.after.as_ref() && worst.is_none_or(|worst| key < *worst) {
-            self.best.insert(key, table.view_of(name, lock, HOLDERS_SHOWN, 0));
+            self.best.insert(key, table.listed(name, lock, item));
             if self.best.len() > self.limit + 1 {
                 self.best.pop_last();
             }

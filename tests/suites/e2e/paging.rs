@@ -203,6 +203,10 @@ fn every_sharer_of_a_crowded_lock_can_be_reached_and_released() {
         let page = open(&mut client, address);
         assert!(page.contains(&release), "{address}: {page}");
     }
+    for sort in ["", "&sort=name", "&sort=oldest", "&search=con"] {
+        let row = rows(&mut client, &format!("locks?client_id=reader-99{sort}"), "lock").concat();
+        assert!(row.contains("reader-99") && row.contains(&format!(">{}<", tokens[99])), "{row}");
+    }
     let page = open(&mut client, "client?client_id=writer");
     assert!(page.contains(">Waiting<") && !page.contains("Force release"), "{page}");
 }

@@ -48,6 +48,12 @@ impl Locks<'_> {
         link("history").with("prefix", prefix).with("client_id", self.cx.value("client_id"))
     }
 
+    /// The holder that a row names: the filter's client if it holds the lock, and else the first.
+    fn holder_of<'a>(&self, lock: &'a api::LockSummary<'_>) -> Option<&'a api::Holder<'a>> {
+        let own = lock.holders.iter().find(|it| it.client_id == self.cx.value("client_id"));
+        own.or(lock.holders.first())
+    }
+
     fn concern_about(&self, lock: &api::LockSummary<'_>) -> Option<&str> {
         let is_about =
             |it: &&api::Concern<'_>| it.about.resource.as_deref() == Some(&lock.resource);
