@@ -91,4 +91,12 @@ fn a_flood_keeps_its_count_across_a_restart_and_the_silent_member_is_named() {
         let concern = operator.concern("shedding").unwrap_or_default();
         concern["value"] == 150 && operator.get("/v1/health").ok()["shed"] == 150
     });
+
+    // A removed node is no longer missed, even before the next status request.
+    let (dead, mut leader) = (cluster.follower(), cluster.client(cluster.leader()));
+    eventually("all answer", || leader.concern("members_unreachable").is_none());
+    cluster.kill9(dead);
+    eventually("it is missed", || leader.concern("members_unreachable").is_some());
+    leader.post("/v1/cluster/remove", &json!({"id": dead})).ok();
+    assert_eq!(leader.concern("members_unreachable"), None);
 }

@@ -112,7 +112,10 @@ impl Node {
     /// The members that did not reply to the last status request.
     #[must_use]
     pub fn silent_members(&self) -> Vec<u64> {
-        self.inner.metrics.silent_members()
+        let mut silent = self.inner.metrics.silent_members();
+        // A node may have been removed since that request.
+        silent.retain(|id| self.other_members().iter().any(|(member, _)| member == id));
+        silent
     }
 
     /// What the node waits for before it serves; `None` once it serves.
