@@ -166,6 +166,11 @@ fn was<'a>(cx: &'a Context<'_>, field: &str) -> &'a str {
     cx.value(&format!("was_{field}"))
 }
 
+/// The page from which the form was opened.
+fn origin(cx: &Context<'_>) -> Link {
+    if cx.has_any(&["next"]) { super::next_page(cx) } else { link("domains") }
+}
+
 pub(super) async fn set(cx: &Context<'_>) -> Reply {
     let save = async {
         let is = |key, word| match cx.value(key) {
@@ -188,14 +193,14 @@ pub(super) async fn set(cx: &Context<'_>) -> Reply {
         change(cx, cx.put("/v1/domains").json(body), false).await
     };
     match cx.run_if_posted(save).await {
-        Some(_) => cx.done(link("domains"), Notice::DomainSet),
+        Some(_) => cx.done(origin(cx), Notice::DomainSet),
         None => form(cx, false).await,
     }
 }
 
 pub(super) async fn reset(cx: &Context<'_>) -> Reply {
     match cx.run_if_posted(change(cx, cx.delete("/v1/domains"), true)).await {
-        Some(_) => cx.done(link("domains"), Notice::DomainReset),
+        Some(_) => cx.done(origin(cx), Notice::DomainReset),
         None => form(cx, true).await,
     }
 }

@@ -1,6 +1,6 @@
 //! What the pages of domains say about their holders and their state.
 
-use super::fake::{NOW, answer, get, problem, sample, visit};
+use super::fake::{NOW, answer, form, get, problem, sample, visit};
 use crate::{Request, Response};
 use leasehold_wire::api::{Code, Time};
 use serde_json::{Value, json};
@@ -98,5 +98,18 @@ fn the_chart_has_the_same_holders_in_a_running_step_of_any_length() {
         });
         let table = part(&page.body, "id=\"holder-count-data\"", "</table>");
         assert_eq!(table.matches(">26<").count(), 2, "{table}");
+    }
+}
+
+#[test]
+fn the_settings_lead_back_to_the_page_that_opened_them() {
+    let api = |call: &Request| sample(call, "pay", 0);
+    for (page, saved) in [
+        ("domain?domain=pay&window_ms=60000", "domain?domain=pay&window_ms=60000&done="),
+        ("domains", "domains?done="),
+    ] {
+        let settings = visit(get(page), api).link("set-domain?");
+        let done = visit(form(&settings, &[("hold_target_ms", "900"), ("reason", "slow")]), api);
+        assert!(done.header("location").starts_with(saved), "{done:?}");
     }
 }
