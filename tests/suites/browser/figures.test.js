@@ -57,6 +57,11 @@ for (const js of [true, false]) {
     await shows(page, "Settings saved");
     const { share, strict_latency } = await settings();
     assert.deepEqual([share, strict_latency], [4, true]);
+    if (js) {
+      await page.goBack();
+      assert.equal(await page.getByLabel("Share").inputValue(), "4");
+      await page.goForward();
+    }
     await enter(page.getByRole("link", { name: "Reset" }));
     await type(page.getByLabel("Reason"), "it is over");
     await enter(page.getByRole("button", { name: "Reset" }));
