@@ -23,7 +23,7 @@ import urllib.request
 from pathlib import Path
 
 GOLDEN = Path(__file__).resolve().parent
-DATA_FILES = ["format", "log.wal", "watermark", "state.redb", "history.redb", "journal.redb"]
+DATA_FILES = ["format", "log.wal", "watermark", "state.redb", "history.redb", "journal-2.redb"]
 ISSUER_KEYS = "jwt-keys-*.json"
 HOUR_MS = 3_600_000
 TIMEOUT_S = 120

@@ -57,6 +57,9 @@ impl Refused<'_> {
     /// its request nor the problem's text are stored, because that text may quote the request.
     /// Otherwise anybody could write into the journal.
     fn note_in_journal(&self, app: &App, asked: &Asked, denial: &Problem<'_>) {
+        if denial.reason.as_deref() == Some(Problem::TLS) {
+            return app.statistics.kept_out(&[], denial, None);
+        }
         let Some(caller) = self.sender.filter(|caller| caller.credential().is_some()) else {
             let told =
                 Problem::new(denial.status, denial.code, "the caller has no known credential");

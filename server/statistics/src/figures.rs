@@ -48,9 +48,6 @@ pub(crate) struct Tally {
     pub(crate) refused: BTreeMap<Reason, u64>,
     /// Indexed by [`Measure`].
     pub(crate) timings: [Histogram; 4],
-    /// These are encoded separately, after all other figures, because stored rows from before
-    /// release 0.8.0 lack them.
-    #[serde(skip)]
     pub(crate) holds: Holds,
 }
 

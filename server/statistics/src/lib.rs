@@ -60,16 +60,16 @@ pub use verdicts::VerdictHistory;
 use attention::AttentionGauges;
 use health::{Health, WINDOW_MS};
 use journal::coverage::Role;
-use journal::entry::{Entry, Kind};
 use journal::filter::Found;
 use journal::store::Store;
 use journal::tier::{MINUTE_MS, Tier};
-use keeper::Keeper;
+use journal::timeline::What;
+use keeper::{Keeper, REFUSALS};
 use leasehold_core::{ClientId, Principal, ResourceName, Scope};
 use leasehold_node::{Granted, LogStage, Node, Topic};
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{
-    self, Gate, HealthReport, JournalKind, Performance, Problem, Refusal, RefusalKind, Refusals,
+    self, Gate, HealthReport, JournalKind, Performance, Problem, Refusal, Refusals,
     Stage, Time, Verdict,
 };
 use merge::Merged;
@@ -198,6 +198,7 @@ impl Statistics {
     /// the holders and the state of admission control. It never returns.
     async fn keep_ticking(&self) {
         let Self { recorder, node, .. } = self;
+        let mut has_stood_still = false;
         loop {
             let is_leading = node.is_leading();
             if is_leading {
@@ -212,7 +213,11 @@ impl Statistics {
                 _ => Role::Leaderless,
             };
             recorder.take_role(role, recorder.now_ms());
-            self.note_standstill();
+            let stands_still = self.note_standstill();
+            if has_stood_still && !stands_still {
+                recorder.seal_now();
+            }
+            has_stood_still = stands_still;
             recorder.set_configured(node.configured_domains());
             recorder.tick(recorder.now_ms(), is_leading.then(|| node.locks_and_waiters()));
             recorder.health.tick(is_leading);
@@ -222,10 +227,7 @@ impl Statistics {
             }
             let now_ms = recorder.now_ms();
             let wait_ms = 1_000 - now_ms % 1_000;
-            // A member whose tick is late records the delay as a time without a leader. A lone node
-            // stays the leader even if it is frozen, so its freeze is recorded as a standstill
-            // instead.
-            recorder.expect_tick((!node.other_members().is_empty()).then_some(now_ms + wait_ms));
+            recorder.expect_tick(Some(now_ms + wait_ms));
             let next_tick = tokio::time::Instant::now() + Duration::from_millis(wait_ms);
             // Note at once if the leader is back. If that leader crashed before the next tick, this
             // node would seem to have been without a leader all along.
@@ -240,16 +242,17 @@ impl Statistics {
         }
     }
 
-    /// Adds the leader's latest standstill to the journal: a time in which it was frozen, or
-    /// committed nothing.
-    fn note_standstill(&self) {
-        let Some(time) = self.node.take_standstill() else { return };
+    /// Adds the leader's standstill so far to the open segment, and returns whether there is one. So
+    /// the members have most of it if the leader is killed before its end.
+    fn note_standstill(&self) -> bool {
+        let Some(time) = self.node.take_standstill() else { return false };
         let [from_ms, to_ms] = [time.start, time.end].map(|it| self.recorder.clock.ms_of(it));
-        self.recorder.note_and_seal(Entry::of_standstill(self.node.id(), from_ms..to_ms));
+        self.recorder.add_to_timeline(&[What::Standstill(self.node.id()).during(from_ms..to_ms)]);
+        true
     }
 
-    /// Flushes the recorder between two ticks when it asks for that: in a flood of events, or when
-    /// an idle node gets a request. It never returns.
+    /// Flushes the recorder between two ticks when it asks for that in a flood of events. It never
+    /// returns.
     async fn flush_on_demand(&self) {
         loop {
             self.recorder.needs_flush.notified().await;
@@ -416,9 +419,8 @@ impl Statistics {
 
     /// The most refused locks, clients and domains of the cluster, and its longest holders.
     pub async fn health(&self, scope: &Scope) -> HealthReport {
-        let kinds = &[RefusalKind::Shed, RefusalKind::Policy, RefusalKind::Contention];
         let (read, of_leader) =
-            tokio::join!(self.last_refusals(scope, kinds), Health::of_leader(&self.node, scope));
+            tokio::join!(self.last_refusals(scope, &REFUSALS), Health::of_leader(&self.node, scope));
         let unread = (Found { is_capped: true, ..Found::default() }, Vec::new());
         let (found, missing_nodes) = read.unwrap_or(unread);
         let entries = Vec::from_iter(&found.entries);
@@ -433,12 +435,11 @@ impl Statistics {
     async fn last_refusals(
         &self,
         scope: &Scope,
-        kinds: &'static [RefusalKind],
+        kinds: &'static [JournalKind],
     ) -> Option<(Found, Vec<u64>)> {
         let filter = Filter::new(scope.clone(), usize::MAX);
         let read = self.journal.read(Period::Last(WINDOW_MS), move |view, grid, round| {
-            let is_wanted = |kind| matches!(kind, Kind::Refusal(kind) if kinds.contains(&kind));
-            let mut found = filter.find(view, &grid, true, &is_wanted)?;
+            let mut found = filter.find(view, &grid, true, &|kind| kinds.contains(&kind))?;
             found.entries.retain(|entry| entry.until_ms > grid.to_ms.saturating_sub(WINDOW_MS));
             Ok((found, round.missing_nodes.clone()))
         });

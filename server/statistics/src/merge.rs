@@ -7,8 +7,8 @@
 use super::figures::{Domains, Measure, OTHER, Tally};
 use super::histogram::Histogram;
 use super::journal::period::{Grid, Round};
-use super::journal::row::{self, Change, Changed};
 use super::journal::store::View;
+use super::journal::timeline::{ClusterEvent, What};
 use super::places::Configured;
 use super::report::{Report, Selection, Step};
 use super::verdicts::{VerdictHistory, Verdicts};
@@ -25,7 +25,7 @@ pub(crate) struct Merged {
     pub(crate) grid: Grid,
     /// Which members have answered, and which have not.
     round: Round,
-    pub(crate) changes: Vec<Change>,
+    pub(crate) changes: Vec<api::Change>,
     /// Whether the period may have requests of a process that has since ended. The members' memory
     /// lacks those requests, so only the journal's figures are complete.
     pub(crate) has_ended_run: bool,
@@ -66,6 +66,7 @@ impl Merged {
         let tier = grid.tier;
         let times_ms = grid.row_times_ms();
         let mut merged = Self::new(grid, round.clone());
+        merged.changes.extend(view.contents.timeline.events().iter().filter_map(mark));
         view.visit(tier, times_ms, &mut |from_ms, row| {
             let Some(step) = merged.grid.step_of(from_ms) else { return Ok(()) };
             let figures = row.figures()?;
@@ -78,7 +79,6 @@ impl Merged {
             if selection.verdicts {
                 merged.verdicts[step].merge(&row.verdicts()?);
             }
-            merged.changes.extend_from_slice(&row.changes);
             selection.add(&figures, &mut merged.steps[step], &mut merged.domains);
             Ok(())
         })?;
@@ -124,9 +124,12 @@ impl Merged {
         let mut window = self.grid.window(&self.round);
         window.domains_capped = self.domains.capped;
         let times_ms = self.grid.from_ms..self.grid.row_times_ms().end;
-        self.changes.retain(|change| times_ms.contains(&change.at_ms));
-        row::tidy(&mut self.changes);
-        window.changes.extend(self.changes.drain(..).filter_map(mark));
+        self.changes.retain(|change| times_ms.contains(&change.at.0));
+        self.changes.sort_by_key(|change| (change.kind, Reverse(change.at)));
+        for alike in self.changes.chunk_by(|one, next| one.kind == next.kind) {
+            window.changes.extend(alike.iter().take(Window::CHANGES_MAX).cloned());
+        }
+        window.changes.sort_by_key(|change| change.at);
         window
     }
 
@@ -222,12 +225,11 @@ impl Merged {
 
 /// The mark for a change on a chart. A stop has none, so a restart is marked only once, at its
 /// start.
-fn mark(Change { at_ms, what }: Change) -> Option<api::Change> {
-    let (kind, name) = match what {
-        Changed::Start(node) => (ChangeKind::Start, node.to_string()),
-        Changed::Leader(node) => (ChangeKind::Election, node.to_string()),
-        Changed::Binding(name) => (ChangeKind::Binding, name),
-        Changed::Stop(_) => return None,
+fn mark(event: &ClusterEvent) -> Option<api::Change> {
+    let (kind, node) = match event.what {
+        What::Start(node) => (ChangeKind::Start, node),
+        What::Election(node) => (ChangeKind::Election, node),
+        _ => return None,
     };
-    Some(api::Change { at: Time(at_ms), kind, name })
+    Some(api::Change { at: Time(event.time_ms.start), kind, name: node.to_string() })
 }

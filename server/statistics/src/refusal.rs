@@ -2,9 +2,7 @@
 //! [`Cause`] says why. The metrics, the journal and the health of workloads all use this one
 //! classification, so their counts agree.
 
-use crate::journal::entry::{
-    Entry, Kind, NOT_PERMITTED, Names, OUT_OF_SCOPE, Rule, UNAUTHENTICATED,
-};
+use crate::journal::entry::{Entry, Event, Names, OUT_OF_SCOPE, Rule};
 use leasehold_core::{ClientId, Principal, ResourceName, Scope};
 use leasehold_wire::api::journal::JournalOperation;
 use leasehold_wire::api::{Code, Problem, RefusalKind};
@@ -171,7 +169,7 @@ impl<'a> Cause<'a> {
     pub(crate) fn entry(&self, subject: &Subject, at_ms: u64) -> Entry {
         let problem = self.problem;
         let Subject { resource, client, operation } = subject.clone();
-        let names = Names::Of { resource, client, node: None };
+        let names = Names::Of { resource, client };
         let owned = |name: &Option<Cow<'_, str>>| name.as_deref().map(str::to_owned);
         let rule = Rule {
             binding: owned(&problem.binding),
@@ -179,18 +177,20 @@ impl<'a> Cause<'a> {
             version: owned(&problem.version),
         };
         let first_holder = problem.holders.iter().flatten().next();
-        let mut entry = Entry {
+        let event = Event::Refusal {
+            kind: self.kind,
             reason: self.reason().into(),
             code: problem.code.as_str().into(),
+            operation,
+            rule: (rule != Rule::default()).then(|| Box::new(rule)),
+        };
+        Entry {
             detail: self.words().to_owned(),
             took_ms: problem.waited_ms,
             behind: first_holder.and_then(|holder| ClientId::parse(&holder.client_id).ok()),
             token: if problem.code == Code::GrantEnded { problem.token } else { None },
-            rule: (rule != Rule::default()).then(|| Box::new(rule)),
-            ..Entry::new(Kind::Refusal(self.kind), names, at_ms)
-        };
-        entry.set_operation(operation);
-        entry
+            ..Entry::new(event, names, at_ms)
+        }
     }
 
     /// A failed authentication or authorisation as the journal stores it. Without a known `caller`,
@@ -201,24 +201,25 @@ impl<'a> Cause<'a> {
         caller: Option<(&Principal, &Scope)>,
         at_ms: u64,
     ) -> Entry {
-        let mut entry = self.entry(&Subject::default(), at_ms);
-        let is_forbidden = self.problem.code == Code::Forbidden;
-        entry.reason = if is_forbidden { NOT_PERMITTED } else { UNAUTHENTICATED }.into();
-        let Some((principal, scope)) = caller else { return entry };
-        entry.push_name(principal.as_str());
-
-        let foreign = subjects.iter().find(|subject| subject.is_outside(scope));
+        let (principal, scope) = caller.unzip();
+        let subjects = if caller.is_some() { subjects } else { &[] };
+        let foreign = subjects.iter().find(|it| scope.is_some_and(|scope| it.is_outside(scope)));
         let Subject { mut resource, client, operation } =
             foreign.or(subjects.first()).cloned().unwrap_or_default();
-        // A lock outside the caller's scope is stored in the entry's text. In `names`, it would use
-        // up the room for the events of the team that owns the lock.
-        if let Some(lock) = resource.take_if(|_lock| foreign.is_some()) {
-            entry.reason = OUT_OF_SCOPE.into();
-            entry.push_name(lock.as_str());
-        }
-        entry.names = Names::Of { resource, client, node: None };
-        entry.set_operation(operation);
-        entry
+        let reason = match self.problem.code {
+            _ if self.problem.reason.as_deref() == Some(Problem::TLS) => Problem::TLS,
+            _ if foreign.is_some() => OUT_OF_SCOPE,
+            Code::Forbidden => "not_permitted",
+            _ => "unauthenticated",
+        };
+        let event = Event::Access {
+            reason: reason.into(),
+            operation,
+            principal: principal.map(|name| name.as_str().to_owned()),
+            foreign_lock: resource.take_if(|_lock| foreign.is_some()),
+        };
+        let names = Names::Of { resource, client };
+        Entry { detail: self.words().to_owned(), ..Entry::new(event, names, at_ms) }
     }
 
     /// The explanation for people: the policy's own reason for a denial, or else the error's

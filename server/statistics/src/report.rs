@@ -6,8 +6,8 @@
 //!
 //! These types are sent with postcard, so do not reorder their fields.
 
-use super::figures::{Domains, Service, Tally};
-use super::journal::row::{decode_with_holds, encode, encode_with_holds};
+use super::figures::{Domains, Holds, Service, Tally};
+use super::journal::row::encode;
 use super::places::Configured;
 use super::verdicts::VerdictSeries;
 use leasehold_node::REPORT_BYTES_MAX;
@@ -124,17 +124,11 @@ impl Report {
 
     /// Encodes the report. If the histograms are so wide that it would not fit into a message, the
     /// hold times and holder counts are left out.
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let steps = self.steps.iter().map(|step| &step.tally);
-        let whole = encode_with_holds(self, steps.chain(self.domains.tallies.values()));
-        if whole.len() <= REPORT_BYTES_MAX { whole } else { encode(self) }
-    }
-
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let decoded = decode_with_holds(bytes, |report: &mut Self| {
-            let steps = report.steps.iter_mut().map(|step| &mut step.tally);
-            steps.chain(report.domains.tallies.values_mut()).collect()
-        });
-        decoded.ok()
+    pub(crate) fn into_bytes(mut self) -> Vec<u8> {
+        if postcard::serialized_size(&self).is_ok_and(|bytes| bytes >= REPORT_BYTES_MAX) {
+            let steps = self.steps.iter_mut().map(|step| &mut step.tally);
+            steps.chain(self.domains.tallies.values_mut()).for_each(|it| it.holds = Holds::default());
+        }
+        encode(&self)
     }
 }

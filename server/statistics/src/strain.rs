@@ -4,7 +4,7 @@
 
 use crate::health;
 use crate::histogram::Histogram;
-use crate::journal::entry::{Entry, Kind};
+use crate::journal::entry::{Entry, Event};
 use leasehold_wire::api::{About, Concern, Severity};
 use std::collections::HashMap;
 use std::time::Duration;
@@ -37,7 +37,7 @@ impl Strain<'_> {
     /// The newest expiry of the client that has had the most expiries. Entries that only count
     /// events, without naming a lock or client (`is_others`), are skipped.
     fn typical_expiry(&self) -> Option<&Entry> {
-        let is_named_expiry = |entry: &&Entry| entry.kind == Kind::Expiry && !entry.is_others();
+        let is_named_expiry = |entry: &&Entry| entry.event == Event::Expiry && !entry.is_others();
         let expiries = self.entries.iter().copied().filter(is_named_expiry);
         let mut counts = HashMap::new();
         for entry in expiries.clone() {

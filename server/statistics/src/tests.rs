@@ -17,9 +17,9 @@ fn member(node: u64, now_ms: u64) -> Member {
 fn merged(window_ms: u64, selection: &Selection, members: &[&Member], now_ms: u64) -> Merged {
     let question = Question::new(window_ms, selection.clone()).expect("a ring");
     let reports = members.iter().map(|member| {
-        let bytes = member.recorder.report(&question, now_ms).expect("a ring").encode();
+        let bytes = member.recorder.report(&question, now_ms).expect("a ring").into_bytes();
         assert!(bytes.len() <= REPORT_BYTES_MAX, "{}", bytes.len());
-        Report::decode(&bytes)
+        crate::journal::row::decode(&bytes).ok()
     });
     let reports = (1..).zip(reports).collect();
     let coarse = members[0].figures(Period::Last(window_ms), now_ms, selection);

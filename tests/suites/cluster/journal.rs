@@ -40,7 +40,7 @@ fn figures_and_events_survive_a_restart_of_all_nodes_and_the_loss_of_a_file() {
         assert!(cluster.stop(id, TIMEOUT).success());
     }
     // The other two have a copy of its record, because it has stopped first.
-    std::fs::remove_file(cluster.node(1).data_dir().join("journal.redb")).expect("it is there");
+    std::fs::remove_file(cluster.node(1).data_dir().join("journal-2.redb")).expect("it is there");
     std::thread::sleep(NOTABLE);
     cluster.restart_all();
     cluster.leader();
@@ -62,7 +62,7 @@ fn figures_and_events_survive_a_restart_of_all_nodes_and_the_loss_of_a_file() {
 #[test]
 fn the_time_that_a_lone_node_has_served_and_not_saved_is_a_gap_and_no_outage() {
     let mut server = Server::builder(leasehold_bin()).start();
-    let file = server.data_dir().join("journal.redb");
+    let file = server.data_dir().join("journal-2.redb");
     server.begin_stop();
     assert!(server.finish_stop(TIMEOUT).success());
     let older = std::fs::read(&file).expect("it is there");

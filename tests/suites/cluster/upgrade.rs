@@ -55,7 +55,7 @@ fn a_cluster_of_the_last_release_upgrades_node_by_node() {
                     assert_eq!(cluster.client(leader).holders(resource), [*token]);
                 }
             }
-            assert_all_share_the_journal(&released, &cluster);
+            assert_all_have_a_journal(&released, &cluster);
             if id == 1 {
                 assert_each_leader_lists_the_refusals_of_the_other(&mut cluster, [1, 3]);
             }
@@ -245,7 +245,7 @@ fn a_cluster_that_keeps_its_command_version_goes_back_without_a_restore() {
         assert!(client.get("/v1/config").ok().to_string().contains(r#""54321""#));
         let audit = client.get("/v1/audit").ok().to_string();
         assert!(audit.contains("set_retention") && audit.contains("set_domain"), "{audit}");
-        assert_all_share_the_journal(&released, &cluster);
+        assert_all_have_a_journal(&released, &cluster);
     }
 }
 
@@ -467,13 +467,20 @@ fn assert_all_grant_only_the_second_permit(cluster: &Cluster, round: &str) -> u6
     token
 }
 
-/// Each node reads the others' records, and the released command reads each node's answer.
-fn assert_all_share_the_journal(released: &str, cluster: &Cluster) {
+/// The releases do not share their journals, and the new one takes that for no trouble. The released
+/// command reads each node's answer.
+fn assert_all_have_a_journal(released: &str, cluster: &Cluster) {
     for id in cluster.up() {
-        eventually("it has the records of all members", || {
+        eventually("it lists the binding", || {
             let journal = cluster.client(id).get("/v1/journal?kind=binding").ok();
-            journal["missing_nodes"] == json!([]) && journal["entries"][0]["binding"] == "cap"
+            journal["entries"][0]["binding"] == "cap"
         });
+        if !cluster.node(id).data_dir().join("journal.redb").exists() {
+            eventually("it lists no node as silent, and no outage as going on", || {
+                let listed = cluster.client(id).get("/v1/journal?kind=outage,crash").ok().to_string();
+                !listed.contains("silent") && !listed.contains("unconfirmed")
+            });
+        }
         run(client_of(released, cluster.node(id)).arg("journal"));
     }
 }

@@ -156,7 +156,7 @@ benchmarks() {
     benchmark instructions "${binary[@]}" --combined --at-most instructions=90000 --at-most allocations=35
     benchmark dashboard "${binary[@]}" --pages-at-most 1.8 --throughput-at-least 0.8
     suite generated-week "" generate_week
-    benchmark week "${binary[@]}" --journal target/week/journal.redb --at-most 3
+    benchmark week "${binary[@]}" --journal target/week/journal-2.redb --at-most 3
     benchmark metrics "${binary[@]}" --scrape-ms-at-most 1.5 --throughput-at-least 0.8
     benchmark access "${binary[@]}" --require secured@1=0.7 --require secured@64=0.7 --require denials=0.9
     benchmark guard --rounds 5 --require passes@1=0.6 --require passes@16=0.5

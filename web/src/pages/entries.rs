@@ -15,6 +15,7 @@ use api::{Code, Journal, JournalEntry, JournalKind, Problem, Time};
 use leasehold_util::name_form::ANY;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// The `limit` with which a summary reads the journal. It is meant to be enough for one entry of
 /// each cause.
@@ -33,6 +34,8 @@ const LINGERING: [&str; 3] = ["expiries", "grants_lost", "policy_denies"];
 const MARGIN_MS: u64 = 120_000;
 /// Times are shown in whole seconds, so an entry that is shorter than this is shown without an end.
 const MOMENT_MS: u64 = 1_000;
+/// Events of the cluster, and concerns, belong together only if they follow each other this closely.
+const CLUSTER_CALM_MS: u64 = 15_000;
 /// The name and the tone of a pause.
 const PAUSE: (&str, &str) = ("Paused", "info");
 
@@ -104,6 +107,23 @@ pub(super) fn is_silence(entry: &JournalEntry) -> bool {
     entry.kind == JournalKind::Crash && entry.reason.as_deref() == Some("silent")
 }
 
+/// Whether the entry is a step in the life of the cluster.
+pub(super) fn is_step(entry: &JournalEntry) -> bool {
+    use JournalKind::{Crash, Leader, Member, Start, Stop};
+    let is_transfer = entry.reason.as_deref() == Some("transfer_leadership");
+    !entry.others && (is_transfer || matches!(entry.kind, Crash | Leader | Member | Start | Stop))
+}
+
+/// Whether `entry` belongs together with like events during `time`. It does unless a calm or an
+/// outage lies between them. This is the one rule by which pages fold events.
+pub(super) fn is_near(journal: &Journal, time: Range<Time>, entry: &JournalEntry) -> bool {
+    let is_brief = is_step(entry) || entry.is_unavailable() || entry.kind == JournalKind::Concern;
+    let calm_ms = if is_brief { CLUSTER_CALM_MS } else { JournalEntry::CALM_MS };
+    let pause = time.end.min(entry.until)..=time.start.max(entry.at);
+    pause.end().0.saturating_sub(pause.start().0) <= calm_ms
+        && !journal.outage_starts.iter().any(|start| pause.contains(start))
+}
+
 /// The total length of these entries. If that is only a lower bound, it says so and is rounded
 /// down.
 pub(super) fn length<'a>(entries: impl Iterator<Item = &'a JournalEntry>) -> String {
@@ -121,7 +141,7 @@ pub(super) fn length<'a>(entries: impl Iterator<Item = &'a JournalEntry>) -> Str
 /// to half of the rows at once. Call `Journal::merged` first, or the operators' actions, which the
 /// API lists separately, are missing.
 pub(super) fn worst(journal: &Journal, rows: usize) -> Vec<JournalEntry> {
-    let mut entries = floods::folded(&journal.entries);
+    let mut entries = floods::folded(journal);
     entries.retain(|entry| !is_routine(entry));
     entries.sort_by_key(|it| (it.kind.rank(), Reverse((it.waited_ms, it.count, span_ms(it)))));
     // The round in which an entry is chosen: 0 for the first of its kind, 1 for the second, and so
@@ -159,12 +179,12 @@ pub(super) fn span_ms(entry: &JournalEntry) -> u64 {
 
 /// The rows to list, with each flood folded into one row. The journal records a late renewal or
 /// release twice, as a refusal and as the act of a stale holder. Only the latter is kept.
-pub(super) fn without_repeats(entries: &[JournalEntry]) -> Vec<JournalEntry> {
-    let mut rows = floods::folded(entries);
+pub(super) fn without_repeats(journal: &Journal) -> Vec<JournalEntry> {
+    let mut rows = floods::folded(journal);
     rows.retain(|row| {
         let is_same =
             |it: &JournalEntry| it.kind == JournalKind::StaleHolder && it.token == row.token;
-        !(has_code(row, Code::GrantEnded) && entries.iter().any(is_same))
+        !(has_code(row, Code::GrantEnded) && journal.entries.iter().any(is_same))
     });
     rows
 }
@@ -261,6 +281,7 @@ impl EntryText for JournalEntry {
             }
             JournalKind::Access if reason == "out_of_scope" => "Outside its scope".to_owned(),
             JournalKind::Access if reason == "not_permitted" => "Not permitted".to_owned(),
+            JournalKind::Access if reason == Problem::TLS => "Sent without TLS".to_owned(),
             _ => shedding::explain(reason).0.to_owned(),
         }
     }
@@ -312,6 +333,9 @@ impl EntryText for JournalEntry {
             JournalKind::GaveUp if self.reason.as_deref() == Some("disconnected") => Some(
                 "Its connection to the leader ended, at either side. The queue may have kept its place for some seconds more",
             ),
+            JournalKind::Expiry if self.extended => Some("An outage had extended its lease"),
+            // The messages of several pauses differ in the time that is left.
+            _ if is_pause(self) && self.count > 1 => None,
             // The row already names the holder that the request waited for.
             _ if self.behind.is_some() => None,
             // The API's message is written for the log of a client, so the dashboard's own
@@ -329,7 +353,7 @@ impl EntryText for JournalEntry {
     }
 
     fn is_pattern(&self, name: &str) -> bool {
-        (self.others || self.kind == JournalKind::Concern) && name.contains(ANY)
+        self.others && name.contains(ANY)
     }
 
     fn details_link(&self, cx: &Context<'_>) -> Option<(&'static str, Link)> {

@@ -15,9 +15,8 @@ use std::ops::Range;
 
 /// The largest `limit` that the API accepts.
 const OUTAGES_READ: usize = 1_000;
-/// A crash of the leader normally leaves a shorter gap than this. An idle node saves its record
-/// less often, so its crash leaves a longer gap, which may hide an outage. If a period has such a
-/// gap and no recorded outage, its downtime is shown as unknown, and not as none.
+/// A crash of the leader normally leaves a shorter gap than this. A longer one may hide an outage.
+/// If a period has such a gap and no recorded outage, its downtime is shown as unknown.
 const CRASH_GAP_MS_MAX: u64 = 10_000;
 
 /// The figures of the domain that the page shows, or of all domains.

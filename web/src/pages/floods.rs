@@ -7,23 +7,26 @@
 //! patterns such as `report-*` in place of names. Shown as they are, the examples and the count
 //! would look like separate troubles, so this file adds the examples to their counting entry.
 
+use super::entries;
 use leasehold_util::name_form::{common_name, hash_form};
-use leasehold_wire::api::JournalEntry;
+use leasehold_wire::api::{Journal, JournalEntry};
 use std::cmp::Reverse;
 
-/// Returns the folded rows, newest first. Their counts have the same sum as those of `entries`.
+/// Returns the folded rows, newest first. Their counts have the same sum as those of the entries.
 ///
 /// A counting entry absorbs the entries with the same job and cause that are near to it in time. A
 /// counting entry without patterns is left as it is.
-pub(super) fn folded(entries: &[JournalEntry]) -> Vec<JournalEntry> {
+pub(super) fn folded(journal: &Journal) -> Vec<JournalEntry> {
     let is_of_job = |entry: &JournalEntry| entry.resource_pattern.is_some();
-    let (counts, examples): (Vec<_>, Vec<_>) = entries.iter().cloned().partition(is_of_job);
+    let (counts, examples): (Vec<_>, Vec<_>) = journal.entries.iter().cloned().partition(is_of_job);
     let mut rows = Vec::from_iter(examples.into_iter().map(|row| (job_of(&row), row)));
     for mut count in counts {
         count.resource = count.resource_pattern.take();
         count.client_id = count.client_pattern.take();
         let job = job_of(&count);
-        while let Some(index) = rows.iter().position(|it| it.0 == job && is_near(&it.1, &count)) {
+        while let Some(index) = rows.iter().position(|(of_row, row)| {
+            *of_row == job && entries::is_near(journal, count.at..count.until, row)
+        }) {
             count = absorb(count, rows.remove(index).1);
         }
         rows.push((job, count));
@@ -38,13 +41,6 @@ fn job_of(entry: &JournalEntry) -> impl PartialEq + use<> {
     let forms = [&entry.resource, &entry.client_id].map(|name| name.as_deref().map(hash_form));
     let JournalEntry { kind, operation, reason, domain, binding, .. } = entry.clone();
     (forms, kind, operation, reason, domain, binding)
-}
-
-/// Whether two entries overlap, or have no calm between them.
-fn is_near(one: &JournalEntry, other: &JournalEntry) -> bool {
-    let calm_ms =
-        if one.is_unavailable() { JournalEntry::CLUSTER_CALM_MS } else { JournalEntry::CALM_MS };
-    one.at.max(other.at).0.saturating_sub(one.until.min(other.until).0) <= calm_ms
 }
 
 /// Adds the events of `other` to `row`. Where their names differ, the result has a `*`.

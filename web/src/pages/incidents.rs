@@ -1,140 +1,106 @@
-//! Groups the rows of the journal into *incidents*, such as an outage with the crash that caused
-//! it, the requests that it failed and the election that ended it. The Journal page shows one
-//! *line* for each incident, which opens to show its rows. Incidents are only a view, and nothing
-//! is stored.
+//! Groups the rows of the journal into *incidents*. The Journal page shows one *line* for each,
+//! which opens to show its rows. Incidents are only a view, and nothing is stored.
 //!
-//! The *journal* is the record of statistics and notable events that every node keeps for a week. A
-//! row is one event, or counts several similar ones. A row with the flag `others` counts events
-//! that have no row of their own. If it also has the flag `scattered`, those events may lie far
-//! apart. A *concern* is a problem that a node has reported for an operator's attention, and a
-//! *pause* is a policy's denial that tells the client when to come back.
+//! There are two rules. An outage takes in what happened to the cluster during it. Any other row
+//! joins the rows with the same [`Topic`] that are near to it (`entries::is_near`).
 //!
-//! Each row joins an incident that explains it (`Incident::explains`). Failing that, it joins an
-//! incident with the same `Topic` that ended shortly before, or begins a new one.
-//!
-//! Two rules keep a line from suggesting that something is true of all its rows when it is true of
-//! only some. An incident never spans a *calm*, which is more than five minutes without one of its
-//! events. And the line quotes only the reasons and messages on which its rows agree.
+//! A line lists events by time and claims no cause. It quotes only the reasons and messages on which
+//! its rows agree.
 
 use super::audit;
-use super::entries::{self, EntryText, is_pause};
+use super::entries::{self, EntryText, is_pause, is_step};
 use super::prelude::*;
 use api::{Code, Journal, JournalEntry, JournalKind, Time};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::ops::Range;
 
-/// Changes of the cluster that follow each other within this time are one incident.
-const CLUSTER_PAUSE_MS: u64 = 15_000;
-/// Nodes only sample whether they have a leader, so the times of an outage can be wrong by this
-/// much.
-const SAMPLED_MS: u64 = 1_500;
-/// The most names that a line lists. The *story* of an incident, such as "Node 1 went down → Node 2
-/// became the leader", lists up to twice as many steps.
+/// The nodes notice the loss of a leader up to this late, so an outage's times can be that wrong.
+const NOTICED_MS: u64 = 3_000;
+/// The most names that a line lists. It lists up to twice as many steps of the cluster.
 const NAMES_SHOWN: usize = 3;
 
 /// What the rows of an incident have in common.
 #[derive(PartialEq)]
 enum Topic<'a> {
-    /// Outages, crashes, starts, stops, and changes of the leader or the members.
+    /// One outage, or one row that counts events which lie far apart. No row joins it by its topic.
+    Alone,
+    /// The steps of the cluster, silent members, and the requests that found no leader.
     Cluster,
-    /// A row that counts events which lie far apart. It always stays alone, because its long span
-    /// would join rows across the calms between them.
-    Scattered,
-    /// The pauses of one *binding*, which applies a policy to a set of locks.
+    /// The pauses of one binding.
     Pause(Option<&'a str>),
-    /// The late uses of a lock that a client had lost, and their refusals. The grant's expiry or
-    /// forced release is not among them, because it would be missing from the count of its kind.
-    LostLock(&'a str),
-    /// The rows of one kind with one reason.
-    Reason(JournalKind, Option<&'a str>),
-    /// The rows of one kind about one binding.
-    Binding(JournalKind, &'a str),
-    /// The rows of one kind in one domain.
-    Domain(JournalKind, Option<&'a str>),
+    /// The rows of one kind with one reason, binding or domain.
+    Like(JournalKind, Option<&'a str>),
 }
 
 pub(super) struct Incident<'a> {
     topic: Topic<'a>,
     /// Oldest first.
     pub(super) rows: Vec<JournalEntry>,
-    pub(super) from: Time,
-    pub(super) to: Time,
+    pub(super) time: Range<Time>,
 }
 
 /// Groups the rows, and returns the incidents that have hurt somebody and the routine ones. In both
 /// lists the newest comes first.
-pub(super) fn of(rows: &[JournalEntry]) -> (Vec<Incident<'_>>, Vec<Incident<'_>>) {
-    let order = |row: &JournalEntry| {
-        // Of rows with the same time, a crash is the cause and an outage the effect.
-        (row.at, row.kind != JournalKind::Crash, row.kind == JournalKind::Outage)
-    };
-    let mut oldest_first = Vec::from_iter(rows);
-    // The rows about the cluster are grouped first and the concerns last, so that the incident of a
-    // cause exists before the rows of its effects look for it.
-    oldest_first.sort_by_cached_key(|row| (!is_of_cluster(row), is_concern(row), order(row)));
-    let mut incidents: Vec<Incident<'_>> = Vec::new();
-    for row in oldest_first {
-        if let Some(cause) = incidents.iter_mut().rfind(|incident| incident.explains(row)) {
-            cause.rows.push(row.clone());
-            continue;
-        }
-        let topic = topic(row, rows);
-        if let Some(incident) = incidents.iter_mut().rfind(|it| it.is_continued_by(&topic, row)) {
-            incident.to = incident.to.max(row.until);
+pub(super) fn of<'a>(
+    journal: &Journal,
+    rows: &'a [JournalEntry],
+) -> (Vec<Incident<'a>>, Vec<Incident<'a>>) {
+    let (outages, mut others): (Vec<_>, Vec<_>) =
+        rows.iter().partition(|row| row.kind == JournalKind::Outage && !row.others);
+    let mut incidents = Vec::from_iter(outages.iter().map(|row| Incident::new(Topic::Alone, row)));
+    others.sort_by_key(|row| row.at);
+    for row in others {
+        let topic = topic(row);
+        let is_continued = |it: &&mut Incident<'_>| {
+            it.topic == topic && topic != Topic::Alone && entries::is_near(journal, it.time.clone(), row)
+        };
+        if let Some(index) = outage_of(row, &outages).filter(|_| topic == Topic::Cluster) {
+            incidents[index].rows.push(row.clone());
+        } else if let Some(incident) = incidents.iter_mut().rfind(is_continued) {
+            incident.time.end = incident.time.end.max(row.until);
             incident.rows.push(row.clone());
         } else {
-            incidents.push(Incident {
-                topic,
-                rows: vec![row.clone()],
-                from: row.at,
-                to: row.until,
-            });
+            incidents.push(Incident::new(topic, row));
         }
     }
     for incident in &mut incidents {
-        incident.rows.sort_by_cached_key(order);
+        incident.rows.sort_by_key(|row| (row.at, row.kind == JournalKind::Outage));
     }
     incidents.sort_by_cached_key(|incident| Reverse(incident.times().0));
     incidents.into_iter().partition(Incident::is_trouble)
 }
 
-/// Whether the row is a step in the life of the cluster, and so has the topic `Cluster`.
-fn is_of_cluster(row: &JournalEntry) -> bool {
-    use JournalKind::{Crash, Leader, Member, Outage, Start, Stop};
-    // A row with `others` counts several older events, and also spans the calms between them.
-    !row.others
-        && (is_transfer(row) || matches!(row.kind, Outage | Crash | Leader | Member | Start | Stop))
+/// The index of the outage during which the row's events happened.
+fn outage_of(row: &JournalEntry, outages: &[&JournalEntry]) -> Option<usize> {
+    let (first, last) = match row.kind {
+        // Any moment between the bounds of a crash will do.
+        JournalKind::Crash => (row.until, row.at),
+        JournalKind::Concern => (row.at, row.at),
+        _ => (row.at, row.until),
+    };
+    let beyond_ms = |outage: &&JournalEntry| {
+        outage.at.0.saturating_sub(first.0).max(last.0.saturating_sub(outage.until.0))
+    };
+    let (beyond_ms, index) = outages.iter().map(beyond_ms).zip(0..).min()?;
+    (beyond_ms <= NOTICED_MS).then_some(index)
 }
 
-fn topic<'a>(row: &'a JournalEntry, rows: &[JournalEntry]) -> Topic<'a> {
-    let is_by_same_holder = |it: &JournalEntry| {
-        it.kind == JournalKind::StaleHolder && it.resource == row.resource && it.token == row.token
-    };
-    let is_late_use =
-        row.kind == JournalKind::StaleHolder || entries::has_code(row, Code::GrantEnded);
-    match (row.kind, &row.resource) {
-        _ if row.scattered => Topic::Scattered,
-        _ if is_of_cluster(row) => Topic::Cluster,
+fn topic(row: &JournalEntry) -> Topic<'_> {
+    use JournalKind::{Action, Concern, Refusal, StaleHolder};
+    match row.kind {
+        _ if row.scattered => Topic::Alone,
+        _ if is_step(row) || row.is_unavailable() || is_unreachable(row) => Topic::Cluster,
         _ if is_pause(row) => Topic::Pause(row.binding.as_deref()),
-        (_, Some(lock)) if is_late_use && rows.iter().any(is_by_same_holder) => {
-            Topic::LostLock(lock)
-        }
-        (JournalKind::Concern | JournalKind::Action | JournalKind::Refusal, _) => {
-            Topic::Reason(row.kind, row.reason.as_deref())
-        }
-        _ => match &row.binding {
-            Some(binding) => Topic::Binding(row.kind, binding),
-            None => Topic::Domain(row.kind, row.domain.as_deref()),
-        },
+        // A late call is on record twice: as a refusal, and as the act of a stale holder.
+        _ if entries::has_code(row, Code::GrantEnded) => Topic::Like(StaleHolder, row.domain.as_deref()),
+        Concern | Action | Refusal => Topic::Like(row.kind, row.reason.as_deref()),
+        kind => Topic::Like(kind, row.binding.as_deref().or(row.domain.as_deref())),
     }
 }
 
-fn is_concern(row: &JournalEntry) -> bool {
-    row.kind == JournalKind::Concern
-}
-
-fn is_transfer(row: &JournalEntry) -> bool {
-    row.reason.as_deref() == Some("transfer_leadership")
+fn is_unreachable(row: &JournalEntry) -> bool {
+    row.reason.as_deref() == Some("members_unreachable")
 }
 
 /// The value that `value_of` gives for all rows, or `None` if they differ.
@@ -146,88 +112,9 @@ fn shared<'a, T: PartialEq>(
     rows.all(|row| value_of(row) == first).then_some(first)
 }
 
-/// The words for one step of a story. A crash is dated by the end of the node's record, but the
-/// node may have been frozen then, and have crashed only after the next steps.
-fn step(row: &JournalEntry) -> String {
-    match row.node {
-        Some(node) if row.kind == JournalKind::Crash && !entries::is_silence(row) => {
-            format!("Node {node} went down")
-        }
-        _ => row.summary(),
-    }
-}
-
-/// The separator between two steps of a story: an arrow if their order is certain, and otherwise a
-/// comma. The moment of a crash is only known to lie between two times, so a step between those
-/// times may have come before it.
-fn separator(step: &JournalEntry, next: &JournalEntry) -> &'static str {
-    let may_be_later = step.kind == JournalKind::Crash && next.at < step.until;
-    if may_be_later { ", " } else { " → " }
-}
-
-impl Incident<'_> {
-    /// Whether a later row continues this incident.
-    fn is_continued_by(&self, topic: &Topic<'_>, row: &JournalEntry) -> bool {
-        let pause_ms = match topic {
-            Topic::Scattered => return false,
-            // The line of a concern has no count, and reads as one unbroken time. It may bridge
-            // only the pause that a change of leader causes.
-            Topic::Cluster | Topic::Reason(JournalKind::Concern, _) => CLUSTER_PAUSE_MS,
-            _ if row.is_unavailable() => CLUSTER_PAUSE_MS,
-            _ => JournalEntry::CALM_MS,
-        };
-        self.topic == *topic && row.at.0 <= self.to.0 + pause_ms && !self.is_over_at(row)
-    }
-
-    /// Whether a step of the cluster has nothing to do with this incident, although it follows
-    /// closely. In one story, the earlier steps would read as its cause.
-    fn is_over_at(&self, row: &JournalEntry) -> bool {
-        use JournalKind::{Crash, Leader, Outage, Start, Stop};
-        let count = |kind| self.rows.iter().filter(|it| it.kind == kind).count();
-        // An incident of nothing but starts and elections is the start of the cluster, and ends
-        // with its first leader.
-        let is_start_or_election = |it: &JournalEntry| matches!(it.kind, Start | Leader);
-        let is_start = count(Start) > 0 && self.rows.iter().all(is_start_or_election);
-        let is_later_leader = row.kind == Leader && count(Leader) > 0;
-        let follows_start = is_start && (is_later_leader || !is_start_or_election(row));
-        // An operator's transfer needs a working leader, so it has not ended an outage or a crash.
-        let has_trouble = count(Outage) + count(Crash) > 0;
-        let follows_trouble = is_transfer(row) && has_trouble;
-        // Once all nodes are back, a trouble is over, and a new trouble has its own cause. The time
-        // of a crash is its earliest, so it needs no margin.
-        let margin_ms = if row.kind == Crash { 0 } else { SAMPLED_MS };
-        let are_back = count(Stop) + count(Crash) <= count(Start);
-        let has_recovered = are_back && self.to.0 + margin_ms < row.at.0;
-        let follows_recovery = has_recovered && (has_trouble || matches!(row.kind, Crash | Outage));
-        self.topic == Topic::Cluster && (follows_start || follows_trouble || follows_recovery)
-    }
-
-    /// Whether the row is an effect of this incident, at about the same time. There are three
-    /// cases:
-    ///
-    /// - A request was refused as unavailable during an incident of the cluster.
-    /// - A concern that names no lock began during an incident of the cluster.
-    /// - A concern is about the domain in which this incident's requests were denied or shed, or
-    ///   its grants expired.
-    fn explains(&self, row: &JournalEntry) -> bool {
-        use JournalKind::{Denial, Expiry, Shed};
-        let until = |margin_ms| self.from.0.saturating_sub(SAMPLED_MS)..=self.to.0 + margin_ms;
-        if row.is_unavailable() {
-            // The line says that these requests failed during the incident, so the whole row must
-            // lie within its time.
-            let within = until(SAMPLED_MS);
-            let is_within = within.contains(&row.at.0) && within.contains(&row.until.0);
-            return self.topic == Topic::Cluster && is_within;
-        }
-        let is_effect = if self.topic == Topic::Cluster {
-            is_concern(row) && row.resource.is_none() && !row.scattered
-        } else {
-            let first = &self.rows[0];
-            let is_same_domain = row.domain.is_some() && row.domain == first.domain;
-            let is_cause = matches!(first.kind, Denial | Expiry | Shed) && !is_pause(first);
-            is_concern(row) && is_same_domain && is_cause && !first.scattered
-        };
-        is_effect && until(CLUSTER_PAUSE_MS).contains(&row.at.0)
+impl<'a> Incident<'a> {
+    fn new(topic: Topic<'a>, row: &JournalEntry) -> Self {
+        Self { topic, rows: vec![row.clone()], time: row.at..row.until }
     }
 
     /// The worst row, which gives the incident its name.
@@ -237,23 +124,17 @@ impl Incident<'_> {
             .expect("an incident begins with a row")
     }
 
-    /// The rows that tell what happened. For an incident of the cluster, that leaves out the rows
-    /// of its effects.
+    /// The rows that may name the incident. Beside a step of the cluster, a failed request does not,
+    /// and neither does the silence of a member that was stopped or has crashed.
     fn own_rows(&self) -> impl Iterator<Item = &JournalEntry> {
         self.rows.iter().filter(|row| {
-            self.topic != Topic::Cluster || is_of_cluster(row) || self.is_unexplained_silence(row)
+            let mut steps = self.rows.iter().filter(|it| is_step(it));
+            if is_unreachable(row) {
+                let is_of_node = |it: &JournalEntry| row.node.is_none_or(|id| it.node == Some(id));
+                return !steps.any(|step| step.kind != JournalKind::Leader && is_of_node(step));
+            }
+            !row.is_unavailable() || steps.next().is_none()
         })
-    }
-
-    /// Whether the row is the concern about an unreachable member, and no step of the incident says
-    /// why that member is away. A frozen node records neither a stop nor a crash, so that concern
-    /// is the only explanation of the election that follows.
-    fn is_unexplained_silence(&self, row: &JournalEntry) -> bool {
-        let explains = |step: &JournalEntry| {
-            step.kind != JournalKind::Leader && row.node.is_none_or(|id| step.node == Some(id))
-        };
-        row.reason.as_deref() == Some("members_unreachable")
-            && !self.rows.iter().filter(|it| is_of_cluster(it)).any(explains)
     }
 
     /// The rows of the same kind as the worst row. The headline describes and counts these rows.
@@ -283,19 +164,9 @@ impl Incident<'_> {
                     format::number(total)
                 )
             }
-            JournalKind::Outage => {
-                let lasted = entries::length(self.alike());
-                match total {
-                    1 => format!("{} for {lasted}", worst.summary()),
-                    _ => format!("{total} outages, {lasted} in all"),
-                }
-            }
-            JournalKind::StaleHolder if self.alike().all(|row| !row.others) => {
-                match BTreeSet::from_iter(self.alike().map(|row| row.token)).len() as u64 {
-                    1 => "A client used a lock that it had lost".to_owned(),
-                    grants => format!("{} used after their end", format::count(grants, "grant")),
-                }
-            }
+            JournalKind::Outage => format!("{} {}", worst.summary(), worst.extent()),
+            JournalKind::StaleHolder if total == 1 => "A client used a lock that it had lost".into(),
+            JournalKind::StaleHolder => format!("{} on lost locks", count("call")),
             JournalKind::Shed => format!("{} shed", count("request")),
             _ if is_pause(worst) => format!("{} paused{by_binding}", count("request")),
             JournalKind::Denial => format!("{} denied{by_binding}", count("request")),
@@ -303,9 +174,9 @@ impl Incident<'_> {
             JournalKind::Wait if total == 1 => format!("A wait of {longest}"),
             JournalKind::Wait => format!("{}, up to {longest}", count("long wait")),
             JournalKind::Timeout => format!("{} timed out", count("wait")),
-            // A concern is not counted, because every change of leader gives the same concern a new
-            // row.
-            _ if total > 1 && !is_concern(worst) => {
+            // A concern is not counted, because every change of leader gives it a new row.
+            JournalKind::Concern => self.alike().last().map(EntryText::summary).unwrap_or_default(),
+            _ if total > 1 => {
                 // An action with a `result` has not taken effect.
                 let has_failure = self.alike().any(|row| row.result.is_some());
                 format!(
@@ -321,83 +192,40 @@ impl Incident<'_> {
     /// The most specific words that are true of all rows of the worst kind: their summary if they
     /// share one, or else their reason, or else the label of their kind.
     fn subject(&self) -> String {
-        use JournalKind::{Action, Binding, Concern, Member};
+        use JournalKind::{Action, Binding, Member};
         let worst = self.worst();
-        let by_reason = || {
-            let reason = shared(self.alike(), |row| row.reason.as_deref()).flatten()?;
-            match worst.kind {
-                Action | Binding | Member => Some(audit::action_label(reason)),
-                Concern => Some(format!("The concern `{reason}`")),
-                _ => None,
-            }
-        };
+        let action = shared(self.alike(), |row| row.reason.as_deref()).flatten();
+        let action = action.filter(|_| matches!(worst.kind, Action | Binding | Member));
         let words = shared(self.alike(), EntryText::summary)
-            .or_else(by_reason)
+            .or(action.map(audit::action_label))
             .unwrap_or_else(|| entries::plural(worst).to_owned());
         match self.topic {
-            Topic::Binding(Binding, name) => format!("{words} `{name}`"),
+            Topic::Like(Binding, Some(name)) => format!("{words} `{name}`"),
             _ => words,
         }
     }
 
-    /// The text below the headline. For an incident of the cluster it lists the steps in their
-    /// order, as in "Node 1 went down → Node 2 became the leader". For any other it is the
-    /// explanation that the rows share, if there is one.
+    /// The text below the headline: the steps of the cluster by time, or else the explanation that
+    /// the rows share.
     pub(super) fn story(&self) -> String {
-        match self.topic {
-            Topic::Cluster => {}
-            Topic::LostLock(_) => {
-                return shared(self.alike(), EntryText::summary).unwrap_or_default();
-            }
-            _ => {
-                return shared(self.alike(), EntryText::words)
-                    .flatten()
-                    .unwrap_or_default()
-                    .to_owned();
-            }
-        }
-        // The concern about an unreachable member is raised only after the election that this
-        // member has caused. As a step, it would stand in the wrong order.
-        let is_step = |row: &&JournalEntry| is_of_cluster(row) && row.kind != JournalKind::Outage;
-        let rows = Vec::from_iter(self.rows.iter().filter(is_step));
-        if rows.len() == 1 && rows[0].summary() == self.headline() {
-            return String::new();
-        }
-        let mut steps = Vec::from_iter(rows.iter().copied().map(step));
-        for (step, pair) in steps.iter_mut().zip(rows.windows(2)) {
-            step.push_str(separator(pair[0], pair[1]));
+        let is_told = |row: &&JournalEntry| is_step(row) && row.summary() != self.headline();
+        let mut steps = Vec::from_iter(self.rows.iter().filter(is_told).map(EntryText::summary));
+        if steps.is_empty() {
+            return shared(self.alike(), EntryText::words).flatten().unwrap_or_default().to_owned();
         }
         if steps.len() > 2 * NAMES_SHOWN {
-            // A long story keeps its last steps, and those that led to its outage. Without an
-            // outage, it keeps its first steps instead.
-            let outage = self.rows.iter().find(|row| row.kind == JournalKind::Outage);
-            let causes = outage.map_or(0, |outage| rows.partition_point(|row| row.at <= outage.at));
-            let kept_until = causes.max(NAMES_SHOWN);
-            let left_out = [kept_until..steps.len() - NAMES_SHOWN + 1, 0..kept_until - NAMES_SHOWN];
-            for range in left_out.into_iter().filter(|range| !range.is_empty()) {
-                steps.splice(range, ["… → ".to_owned()]);
-            }
+            steps.splice(NAMES_SHOWN..steps.len() - NAMES_SHOWN, ["…".to_owned()]);
         }
-        steps.concat()
-    }
-
-    /// Names the nodes that were frozen during the incident's outages. A freeze has no row of its
-    /// own, and so is no step of the story.
-    pub(super) fn freezes(&self) -> String {
-        let outages = self.rows.iter().filter(|row| row.kind == JournalKind::Outage);
-        let sentences =
-            outages.filter_map(|row| row.detail.as_deref()).flat_map(|it| it.split('.'));
-        let nodes =
-            BTreeSet::from_iter(sentences.filter_map(|it| it.trim().strip_suffix(" froze")));
-        if nodes.is_empty() {
-            return String::new();
-        }
-        format!("(frozen: {})", Vec::from_iter(nodes).join("; ").to_lowercase())
+        // A freeze has no row of its own.
+        let mut frozen = self.worst().nodes.clone();
+        frozen.retain(|node| node.cause == api::AbsenceCause::Freeze);
+        let frozen = api::AbsentNode::describe(&frozen).unwrap_or_default();
+        format!("{frozen} {}", steps.join(", ")).trim_start().to_owned()
     }
 
     /// Whether the incident reaches beyond the period of `journal`, so that it may lack rows.
     fn is_cut(&self, journal: &Journal) -> bool {
-        self.from < journal.from || journal.to < self.to
+        self.time.start < journal.from || journal.to < self.time.end
     }
 
     /// Who was hit: a few clients, or everybody.
@@ -421,13 +249,9 @@ impl Incident<'_> {
     pub(super) fn place(&self, journal: &Journal) -> String {
         let refused =
             self.rows.iter().filter(|row| row.is_unavailable()).map(|row| row.count).sum();
-        let has_locks = self.rows.iter().any(|row| row.resource.is_some() && !is_concern(row));
-        let names = if has_locks {
-            self.names(|row| row.resource.as_ref())
-        } else {
-            self.names(|row| row.resource.as_ref().or(row.domain.as_ref()))
-        };
-        if refused == 0 || self.topic != Topic::Cluster {
+        let has_locks = self.rows.iter().any(|row| row.resource.is_some());
+        let names = self.names(|row| if has_locks { &row.resource } else { &row.domain }.as_ref());
+        if refused == 0 {
             return names;
         }
         let of_period = if self.is_cut(journal) { " of this period" } else { "" };
@@ -438,10 +262,8 @@ impl Incident<'_> {
 
     /// Lists the first few names that `name_of` finds in the rows, with "and more" if there are
     /// others. Events that were counted without their names may or may not have other names.
-    fn names(&self, name_of: fn(&JournalEntry) -> Option<&String>) -> String {
-        // A concern that has joined its cause only repeats one of its names.
-        let is_of_concerns = is_concern(self.worst());
-        let rows = self.rows.iter().filter(|row| is_of_concerns || !is_concern(row));
+    fn names(&self, name_of: impl Fn(&JournalEntry) -> Option<&String>) -> String {
+        let rows = self.rows.iter().filter(|row| !entries::has_code(row, Code::GrantEnded) || self.worst().kind == row.kind);
         let has_unnamed = rows.clone().any(|row| row.others && name_of(row).is_none());
         let names = rows.filter_map(name_of).map(String::as_str);
         let names = Vec::from_iter(BTreeSet::from_iter(names));
@@ -454,25 +276,20 @@ impl Incident<'_> {
         }
     }
 
-    /// The start and the end that the line shows. For an outage, these are its own times, without
-    /// the steps before and after.
+    /// The start and the end that the line shows. A line about the cluster has those of the rows
+    /// that name it, without the steps before and after.
     ///
-    /// The end is `None` if either time is only the earliest or the latest moment of a crash. The
-    /// page then writes "or later", because a range would read as the time for which the node was
-    /// down.
+    /// A crash has no end, and the page writes "or later". Its two times only bound its moment, and
+    /// a range would read as the time for which the node was down.
     pub(super) fn times(&self) -> (Time, Option<Time>) {
-        if self.worst().kind == JournalKind::Outage {
-            let from = self.alike().map(|row| row.at).min().unwrap_or(self.from);
-            return (from, self.alike().map(|row| row.until).max());
-        }
-        let mut crashes = self.rows.iter().filter(|it| it.kind == JournalKind::Crash && !it.others);
-        let is_vague = crashes.any(|crash| crash.at == self.from || crash.until == self.to);
-        (self.from, (!is_vague).then_some(self.to))
+        let from = self.alike().map(|row| row.at).min().unwrap_or(self.time.start);
+        let is_vague = self.worst().kind == JournalKind::Crash && !self.worst().others;
+        (from, self.alike().map(|row| row.until).max().filter(|_| !is_vague))
     }
 
     /// Whether the line is about a concern that may have lasted longer than the line's times.
     pub(super) fn may_be_longer(&self) -> bool {
-        self.alike().any(|row| is_concern(row) && row.at_least)
+        self.alike().any(|row| row.kind == JournalKind::Concern && row.at_least)
     }
 
     /// Identifies the incident across refreshes of the page. It does not change when later rows

@@ -11,7 +11,7 @@ use crate::call::Call;
 use api::{Journal, Time};
 
 pub(super) const FIELDS: Fields = Fields { start: "from", end: "to", has_whole_end: false };
-/// The journal's shortest step, and how often an idle node shares its record.
+/// The journal's shortest step.
 const MINUTE_MS: u64 = 60_000;
 pub(super) const HOUR_MS: u64 = 3_600_000;
 /// The lengths of period that the buttons at the top of a page offer.
@@ -153,7 +153,10 @@ pub(super) fn missing(cx: &Context<'_>, journal: &Journal) -> Option<String> {
             let lasted = format::duration(only.to.0.saturating_sub(only.from.0));
             format!("for {lasted} from {}", when(only.from))
         }
-        [first, .., last] => format!("at times between {} and {}", when(first.from), when(last.to)),
+        [first, later @ ..] => {
+            let end = later.iter().map(|gap| gap.to).fold(first.to, Time::max);
+            format!("at times between {} and {}", when(first.from), when(end))
+        }
     };
     Some(format!("Some statistics are missing {lack}, so counts may be too low."))
 }

@@ -15,7 +15,13 @@ fn journal_with(kind: JournalKind, count: u64) -> String {
 
 fn journal_of(entries: Vec<JournalEntry>) -> String {
     let mut journal = Journal::new(Time(0), Time(60_000), Time(0));
+    let outages = entries.iter().filter(|entry| entry.kind == JournalKind::Outage);
+    journal.outage_starts = outages.map(|outage| outage.at).collect();
     journal.entries = entries;
+    page_of(&journal)
+}
+
+fn page_of(journal: &Journal) -> String {
     let api = |call: &Request| match call.path.as_str() {
         "/v1/journal" => answer(&json!(journal)),
         _ => sample(call, "pay", 0),
@@ -69,13 +75,12 @@ fn a_calm_ends_a_flood_and_a_scattered_count_bridges_none() {
 
 #[test]
 fn a_line_quotes_nothing_that_one_of_its_rows_lacks() {
-    use JournalKind::{Access, Action, Binding, Concern, Denial, Member, Refusal, StaleHolder};
+    use JournalKind::{Access, Action, Binding, Denial, Member, Refusal, StaleHolder};
     let kinds = [
         (Action, ["set_domain", "set_domain"]),
         (Binding, ["put_binding", "delete_binding"]),
         (Member, ["add_node", "remove_node"]),
         (Access, ["not_permitted", "out_of_scope"]),
-        (Concern, ["fsync_slow", "fsync_slow"]),
         (Denial, ["policy_denied", "policy_unavailable"]),
         (Refusal, ["invalid_request", "invalid_request"]),
         (StaleHolder, ["renewal", "release"]),
@@ -84,6 +89,7 @@ fn a_line_quotes_nothing_that_one_of_its_rows_lacks() {
     let words = |rows: &[JournalEntry]| -> Vec<String> {
         let page = journal_of(rows.to_vec());
         let [line] = incident_lines(&page)[..] else { panic!("{page}") };
+        let line = line.replace("A client used a lock that it had lost", "calls on lost locks");
         let told = line.split("<strong>").nth(1).and_then(|it| it.split("</span>").next());
         // The story of the cluster has a step for each row.
         let told =
@@ -113,21 +119,6 @@ fn a_line_quotes_nothing_that_one_of_its_rows_lacks() {
             assert_eq!(of_one.contains(word), of_other.contains(word), "`{word}` for {rows:?}");
         }
     }
-}
-
-#[test]
-fn a_story_names_the_freeze_behind_an_outage() {
-    let line_with = |detail| {
-        let outage = json!({"until": Time(14_000), "detail": detail});
-        let page = journal_of(vec![
-            entry(JournalKind::Leader, 14, &json!({"node": 2})),
-            entry(JournalKind::Outage, 10, &outage),
-        ]);
-        incident_lines(&page).concat()
-    };
-    let line = line_with("Node 4 crashed. Nodes 1, 3 froze. Node 5 had shut down earlier.");
-    assert!(line.contains("Node 2 became the leader (frozen: nodes 1, 3)<"), "{line}");
-    assert!(!line_with("Node 5 had shut down earlier.").contains("frozen"));
 }
 
 #[test]
@@ -163,24 +154,6 @@ fn the_time_of_a_concern_does_not_pass_for_the_time_of_its_cause() {
     assert!(journal_with(JournalKind::Concern, 1).contains("<b>reported for 55 s"));
     let denials = entry(JournalKind::Concern, 10, &json!({"reason": "policy_denies"}));
     assert!(incident_lines(&journal_of(vec![denials]))[0].contains("may lie before this time"));
-}
-
-#[test]
-fn a_story_gives_no_order_to_what_may_have_preceded_a_crash() {
-    let crash = |node| json!({"node": node, "until": Time(18_000)});
-    let page = journal_of(vec![
-        entry(JournalKind::Start, 20, &json!({"node": 2})),
-        entry(JournalKind::Crash, 11, &crash(3)),
-        entry(JournalKind::Crash, 10, &crash(2)),
-    ]);
-    let [line] = incident_lines(&page)[..] else { panic!("{page}") };
-    assert!(line.contains("Crashes, 2 times"), "{line}");
-    assert!(line.contains("Node 2 went down, Node 3 went down → Node 2 started"), "{line}");
-
-    // A follower's record may end just before an election that the follower has outlived.
-    let election = entry(JournalKind::Leader, 11, &json!({"node": 1}));
-    let page = journal_of(vec![election, entry(JournalKind::Crash, 10, &crash(3))]);
-    assert!(page.contains("Node 3 went down, Node 1 became the leader"), "{page}");
 }
 
 #[test]
@@ -317,26 +290,6 @@ fn a_restart_soon_after_an_outage_keeps_its_own_steps_and_failed_requests() {
 }
 
 #[test]
-fn a_concern_is_no_effect_of_a_later_crash() {
-    let page = journal_of(vec![
-        entry(JournalKind::Crash, 20, &json!({"node": 1})),
-        entry(JournalKind::Concern, 10, &json!({"reason": "members_unreachable", "node": 2})),
-    ]);
-    assert_eq!(incident_lines(&page).len(), 2);
-}
-
-#[test]
-fn a_long_story_keeps_the_steps_that_led_to_its_outage() {
-    use JournalKind::{Leader, Outage, Start, Stop};
-    let kinds = [Stop, Leader, Start, Stop, Stop, Outage, Start, Start, Leader];
-    let event = |(kind, second)| entry(kind, second, &json!({"node": second}));
-    let page = journal_of(kinds.into_iter().zip(1..).map(event).collect());
-    let story =
-        "… → Node 3 started → Node 4 shut down → Node 5 shut down → … → Node 8 started → Node 9";
-    assert!(incident_lines(&page)[0].contains(story), "{page}");
-}
-
-#[test]
 fn an_outage_takes_in_no_request_that_failed_before_or_after_it() {
     let refused = |second| entry(JournalKind::Refusal, second, &json!({"reason": "no_leader"}));
     let outage = entry(JournalKind::Outage, 20, &json!({"until": Time(25_000)}));
@@ -396,7 +349,7 @@ fn a_flood_has_one_row_with_its_whole_count_and_a_rare_job_keeps_its_own() {
 }
 
 #[test]
-fn an_outage_takes_in_its_causes_and_victims_and_comes_before_newer_routine() {
+fn an_outage_lists_what_happened_in_it_and_comes_before_newer_routine() {
     let event = |kind, second: u64, node| {
         let mut entry = JournalEntry::new(kind, Time(second * 1_000));
         entry.node = node;
@@ -418,53 +371,13 @@ fn an_outage_takes_in_its_causes_and_victims_and_comes_before_newer_routine() {
         event(JournalKind::Crash, 9, Some(2)),
     ]);
     let [trouble, routine] = incident_lines(&page)[..] else { panic!("{page}") };
-    let story = "Node 2 went down → Node 3 shut down → Node 3 started → Node 1 became the leader";
+    let story = "Node 2 crashed, Node 3 shut down, Node 3 started, Node 1 became the leader";
     for words in ["No leader for 8 s", story, "Every client", "40 requests failed in pay"] {
         assert!(trouble.contains(words), "no `{words}` in {trouble}");
     }
     assert!(routine.contains("Node 2 started"), "{routine}");
     // The crash marks its second and the one before, and the outage every second up to its end.
     assert_eq!(page.matches("<a class=\"bad\"").count(), 12);
-}
-
-#[test]
-fn a_crash_soon_after_a_start_or_a_recovery_is_an_incident_of_its_own() {
-    use JournalKind::{Crash, Leader, Start};
-    let event = |(kind, second, node): (JournalKind, u64, u64)| {
-        let mut entry = JournalEntry::new(kind, Time(second * 1_000));
-        entry.node = Some(node);
-        entry
-    };
-    let events = [(Leader, 10, 1), (Crash, 9, 2), (Leader, 8, 2), (Leader, 2, 1), (Start, 1, 1)];
-    let page = journal_of(events.map(event).into());
-    let [crash, _election, start] = incident_lines(&page)[..] else { panic!("{page}") };
-    assert!(crash.contains("<small>Node 2 went down → Node 1"), "{crash}");
-    assert!(!start.contains("Node 2"), "{start}");
-
-    let lines_with_start_at = |second| {
-        let events = [(Crash, 1, 1), (Start, second, 1), (Crash, 9, 2)];
-        incident_lines(&journal_of(events.map(event).into())).len()
-    };
-    assert_eq!([5, 12].map(lines_with_start_at), [2, 1]);
-}
-
-#[test]
-fn a_concern_joins_the_denials_that_raised_it_and_marks_only_its_start() {
-    let of_scrapers = |kind, client: &str, until_ms| {
-        let mut entry = JournalEntry::new(kind, Time(10_500));
-        entry.until = Time(until_ms);
-        entry.domain = Some("billing".to_owned());
-        entry.resource = Some("billing/page".to_owned());
-        entry.client_id = Some(client.to_owned());
-        entry
-    };
-    let page = journal_of(vec![
-        of_scrapers(JournalKind::Concern, "scraper-9", 60_000),
-        of_scrapers(JournalKind::Denial, "scraper-1", 10_600),
-    ]);
-    let [line] = incident_lines(&page)[..] else { panic!("{page}") };
-    assert!(line.contains("1 request denied") && !line.contains("scraper-9"), "{line}");
-    assert_eq!(page.matches("<a class=\"warn\"").count(), 1);
 }
 
 #[test]
@@ -546,4 +459,63 @@ fn an_address_without_its_subject_leads_to_the_list() {
     for (page, list) in [("backtest", "policies"), ("lock", "locks"), ("domain", "domains")] {
         assert_eq!(visit(get(page), |call| sample(call, "pay", 0)).header("location"), list);
     }
+}
+
+#[test]
+fn the_line_of_an_outage_names_its_frozen_nodes_and_cuts_a_long_story() {
+    let nodes = json!([{"cause": "crash", "node": 4}, {"cause": "freeze", "node": 1}]);
+    let outage = json!({"until": Time(20_000), "nodes": nodes});
+    let start = |id| entry(JournalKind::Start, id, &json!({"node": id}));
+    let mut entries = Vec::from_iter((11..20).map(start));
+    entries.push(entry(JournalKind::Outage, 10, &outage));
+    let line = incident_lines(&journal_of(entries)).concat();
+    assert!(line.contains(">Node 1 froze. Node 11 started, Node 12"), "{line}");
+    assert!(line.contains("Node 13 started, …, Node 17 started"), "{line}");
+}
+
+#[test]
+fn two_floods_do_not_fold_across_an_outage_also_if_the_filter_hides_it() {
+    let flood = |second, count| {
+        let job = json!({"resource_pattern": "pay/*", "others": true, "count": count});
+        entry(JournalKind::Shed, second, &job)
+    };
+    let mut journal = Journal::new(Time(0), Time(60_000), Time(0));
+    journal.entries = vec![flood(50, 182), flood(5, 279)];
+    assert!(incident_lines(&page_of(&journal))[0].contains("461 requests shed"));
+    journal.outage_starts = vec![Time(10_000)];
+    let page = page_of(&journal);
+    let [second, first] = incident_lines(&page)[..] else { panic!("{page}") };
+    assert!(second.contains("182 requests") && first.contains("279 requests"), "{page}");
+}
+
+#[test]
+fn a_burst_of_stale_holders_is_one_line_with_their_refusals() {
+    let late = |token: u64| {
+        let fields = json!({"domain": "pay", "resource": format!("pay/{token}"), "token": token});
+        entry(JournalKind::StaleHolder, 10, &fields)
+    };
+    let refused = json!({"domain": "pay", "reason": "grant_ended", "others": true, "count": 60});
+    let mut entries = Vec::from_iter((1..=60).map(late));
+    entries.push(entry(JournalKind::Refusal, 10, &refused));
+    let page = journal_of(entries);
+    let [line] = incident_lines(&page)[..] else { panic!("{page}") };
+    assert!(line.contains("60 calls on lost locks"), "{line}");
+}
+
+#[test]
+fn the_notice_of_missing_statistics_lasts_to_the_end_of_the_longest_gap() {
+    let mut journal = Journal::new(Time(0), Time(60_000), Time(0));
+    journal.gaps = [45_000, 8_000].map(|to_ms| JournalGap::new(Time(0), Time(to_ms))).into();
+    let page = page_of(&journal);
+    assert!(page.contains("00:00:45, so counts may be too low"), "{page}");
+}
+
+#[test]
+fn a_concern_with_changing_figures_has_its_latest_words_as_its_headline() {
+    let seen = |second, count| {
+        let detail = format!("The last {count} requests were all denied.");
+        entry(JournalKind::Concern, second, &json!({"reason": "policy_denies", "detail": detail}))
+    };
+    let line = incident_lines(&journal_of(vec![seen(20, 90), seen(10, 12)])).concat();
+    assert!(line.contains("<strong>The last 90 requests were all denied<"), "{line}");
 }

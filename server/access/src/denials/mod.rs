@@ -71,7 +71,7 @@ impl Access {
         let plain = !channel.is_tls && self.settings.tls.is_some();
         if self.mode() != AuthMode::Transitional {
             let detail = "this port requires TLS: write https:// instead of http://";
-            let problem = || Problem::new(403, Code::Forbidden, detail).with_reason("tls");
+            let problem = || Problem::new(403, Code::Forbidden, detail).with_reason(Problem::TLS);
             return if plain { Err(Box::new(problem())) } else { Ok(()) };
         }
         if anonymous || plain {

@@ -143,14 +143,14 @@ pub enum Topic {
     /// The health of locks, clients and domains.
     Health = 7,
     /// The figures and events of the last week.
-    Journal = 8,
+    Journal = 9,
 }
 
 type Source = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
 
 /// For each [`Topic`], the function that writes this node's report.
 #[derive(Clone, Default)]
-pub(crate) struct Sources(Arc<[OnceLock<Source>; 9]>);
+pub(crate) struct Sources(Arc<[OnceLock<Source>; 10]>);
 
 impl Sources {
     pub(crate) fn set(&self, topic: Topic, source: Source) {

@@ -12,7 +12,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-const FILE: &str = "journal.redb";
+const FILE: &str = "journal-2.redb";
+/// The file of releases 0.5 to 0.8, which would replace a file whose rows they cannot read.
+const FILE_OF_FIRST_FORMAT: &str = "journal.redb";
 const PAGE_BYTES: u64 = 4_096;
 /// A row is stored in pieces that fit a page. redb would round a larger value up to a power of two,
 /// and could fail to find room for it in a file that has many free pages.
@@ -84,6 +86,25 @@ impl JournalFile {
     pub fn new(dir: &Path, max_bytes: u64) -> Self {
         let max_bytes = max_bytes - max_bytes % PAGE_BYTES;
         Self { path: dir.join(FILE), max_bytes, db: RwLock::default() }
+    }
+
+    /// The journal that an earlier release has left in the same directory, if there is one.
+    #[must_use]
+    pub fn of_first_format(&self) -> Option<Self> {
+        let path = self.path.with_file_name(FILE_OF_FIRST_FORMAT);
+        path.exists().then(|| Self { path, max_bytes: self.max_bytes, db: RwLock::default() })
+    }
+
+    /// Closes the file, and puts it in the place of `other`.
+    pub fn rename_to(&self, other: &Self) -> Result<(), JournalFault> {
+        self.close();
+        fs::rename(&self.path, &other.path).map_err(JournalFault::of)
+    }
+
+    /// Closes and deletes the file.
+    pub fn remove(&self) -> Result<(), JournalFault> {
+        self.close();
+        fs::remove_file(&self.path).map_err(JournalFault::of)
     }
 
     /// The size limit of the file, in bytes.
@@ -220,6 +241,16 @@ impl JournalFile {
 }
 
 impl JournalRows {
+    /// The row with this key, if there is one.
+    pub fn get(&self, key: JournalKey) -> Result<Option<Vec<u8>>, JournalFault> {
+        let mut found = None;
+        self.visit(key..(key.0, key.1, key.2, key.3 + 1), &mut |_, row| {
+            found = Some(row.to_vec());
+            Ok(ControlFlow::Break(()))
+        })?;
+        Ok(found)
+    }
+
     /// Calls `visit` for each row in the range `keys`, in order, until it returns `Break`.
     pub fn visit(
         &self,

@@ -109,6 +109,12 @@ impl Node {
         others.map(|(id, member)| (*id, member.http.clone())).collect()
     }
 
+    /// The ids of the members that vote, as far as this node knows.
+    #[must_use]
+    pub fn voters(&self) -> Vec<u64> {
+        self.inner.replica.raft.metrics().borrow_watched().membership_config.voter_ids().collect()
+    }
+
     /// The members that did not reply to the last status request.
     #[must_use]
     pub fn silent_members(&self) -> Vec<u64> {

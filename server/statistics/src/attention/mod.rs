@@ -15,7 +15,7 @@ mod jobs;
 
 pub(crate) use gauges::AttentionGauges;
 
-use crate::journal::entry::{Entry, Kind, NO_LEADER, Names, Rule};
+use crate::journal::entry::{Entry, Event, NO_LEADER, Names};
 use crate::journal::filter::{CONCERN_ALL, CONCERN_OWNER};
 use crate::{Statistics, health};
 use concerns::Seen;
@@ -78,7 +78,7 @@ impl Statistics {
     /// The concern about the requests that the whole cluster has shed (refused because of load). It
     /// is computed from the journal, so it includes nodes that have stopped since.
     async fn shedding(&self) -> Option<api::Concern<'static>> {
-        let (found, _) = self.last_refusals(&Scope::default(), &[api::RefusalKind::Shed]).await?;
+        let (found, _) = self.last_refusals(&Scope::default(), &[api::JournalKind::Shed]).await?;
         health::shedding(&found.entries)
     }
 
@@ -114,8 +114,8 @@ impl Statistics {
             // Record each member that does not answer, but only if this node has a leader.
             // Otherwise this node may be the one that is cut off.
             "members_unreachable" if self.node.leader().is_some() => {
-                for id in self.node.silent_members() {
-                    self.recorder.note(Entry::of_silence(id, now_ms));
+                for member in self.node.silent_members() {
+                    self.recorder.note(Entry::new(Event::Silence { member }, Names::NONE, now_ms));
                 }
             }
             _ => self.recorder.note(entry(concern, now_ms)),
@@ -182,32 +182,30 @@ impl Statistics {
 
 /// The journal entry for a concern that is present at `now_ms`.
 ///
-/// Only the concerns that a team may see for its own locks get a lock and a client. Only the
-/// concerns about a single node get that node's id.
+/// Only the concerns that a team may see for its own locks get names, and only those that stay the
+/// same while the concern lasts. Only the concerns about a single node get that node's id.
 fn entry(concern: &api::Concern<'static>, now_ms: u64) -> Entry {
+    let nothing = api::About::default();
     let about = &concern.about;
-    let is_of_lock = CONCERN_OWNER.contains(&&*concern.code);
-    // An entry has no field for a domain, and the journal takes the domain from the lock's name. So
-    // a concern about a whole domain gets a made-up lock in that domain.
-    let whole_domain = about.domain.as_ref().map(|domain| format!("{domain}/*"));
-    let resource = if is_of_lock { about.resource.clone().or(whole_domain) } else { None };
-    let client = if is_of_lock { about.client_id.as_deref() } else { None };
-    let is_of_cluster = concerns::is_of_cluster(&concern.code);
+    let owned = if CONCERN_OWNER.contains(&&*concern.code) { about } else { &nothing };
+    let resource = owned.resource.as_deref().filter(|_name| !about.is_lock_an_example);
+    let client = owned.client_id.as_deref().filter(|_name| !about.is_client_an_example);
     let names = Names::Of {
-        resource: resource.and_then(|name| ResourceName::parse(&name).ok()),
+        resource: resource.and_then(|name| ResourceName::parse(name).ok()),
         client: client.and_then(|name| ClientId::parse(name).ok()),
+    };
+    let domain = owned.resource.as_deref().map(ResourceName::domain_of).or(owned.domain.as_deref());
+    let is_of_cluster = concerns::is_of_cluster(&concern.code);
+    let event = Event::Concern {
+        code: concern.code.clone(),
         node: about.node.filter(|_id| !is_of_cluster),
+        domain: domain.map(str::to_owned),
+        binding: about.binding.clone(),
     };
     let detail = match about.node {
         Some(node) if concern.code == NO_LEADER => format!("Node {node} had no leader."),
         _ if is_of_cluster => concern.message.to_string(),
         _ => concern.message_naming_node(),
     };
-    let rule = |name| Box::new(Rule { binding: Some(name), ..Rule::default() });
-    Entry {
-        reason: concern.code.clone(),
-        detail,
-        rule: about.binding.clone().map(rule),
-        ..Entry::new(Kind::Concern, names, now_ms)
-    }
+    Entry { detail, ..Entry::new(event, names, now_ms) }
 }

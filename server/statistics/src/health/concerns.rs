@@ -130,6 +130,8 @@ fn warning(code: &'static str, message: String, streak: &Streak) -> Concern<'sta
         resource: Some(streak.resource.to_string()),
         client_id: Some(streak.client.to_string()),
         binding: streak.binding.clone(),
+        is_lock_an_example: streak.unit != Unit::Lock,
+        is_client_an_example: streak.unit != Unit::Client,
         ..About::default()
     };
     let command = streak.binding.as_ref().map(|name| format!("leasehold policy show {name}"));
@@ -176,6 +178,7 @@ fn holder_stuck(streak: &Streak, grant: &OldestGrant) -> Option<Concern<'static>
     );
     let mut concern = warning("holder_stuck", message, streak);
     concern.about.client_id = Some(grant.client.to_string());
+    concern.about.is_client_an_example = false;
     Some(concern.see("leasehold locks --sort oldest"))
 }
 
@@ -185,7 +188,7 @@ fn holder_stuck(streak: &Streak, grant: &OldestGrant) -> Option<Concern<'static>
 pub(crate) fn shedding<'a>(
     entries: impl IntoIterator<Item = &'a Entry>,
 ) -> Option<Concern<'static>> {
-    let own = entries.into_iter().filter(|entry| entry.reason != Problem::HOLDERS);
+    let own = entries.into_iter().filter(|entry| entry.event.reason() != Problem::HOLDERS);
     let report = summary(&Vec::from_iter(own));
     let shed = Some(report.shed).filter(|shed| *shed >= SHED_MIN)?;
     let most = report.shedding.first();

@@ -5,8 +5,8 @@
 //! In a flood the journal counts some refusals without their names, in entries for which
 //! `Entry::is_others` is true. Those add to the totals, but may be missing from the lists.
 
-use crate::journal::entry::{Entry, Kind};
-use leasehold_wire::api::{Code, DeniedClient, HealthReport, RefusalKind, RefusedLock, ShedDomain};
+use crate::journal::entry::Entry;
+use leasehold_wire::api::{Code, DeniedClient, HealthReport, JournalKind, RefusedLock, ShedDomain};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -17,15 +17,15 @@ pub(crate) const WINDOW_MS: u64 = 300_000;
 pub(super) const LISTED: usize = 10;
 
 fn is_shed(entry: &Entry) -> bool {
-    entry.kind == Kind::Refusal(RefusalKind::Shed)
+    entry.is(JournalKind::Shed)
 }
 
 fn is_denied(entry: &Entry) -> bool {
-    entry.reason == Code::PolicyDenied.as_str()
+    entry.event.reason() == Code::PolicyDenied.as_str()
 }
 
 fn is_held(entry: &Entry) -> bool {
-    entry.reason == Code::Held.as_str() || entry.reason == Code::WaitTimeout.as_str()
+    entry.event.reason() == Code::Held.as_str() || entry.event.reason() == Code::WaitTimeout.as_str()
 }
 
 fn is_listed(entry: &Entry) -> bool {
@@ -50,7 +50,7 @@ pub(crate) fn summary(entries: &[&Entry]) -> HealthReport {
         let mut row = ShedDomain::default();
         row.domain = domain.to_owned();
         row.shed = count(&group, is_shed);
-        row.reason = group[0].reason.to_string();
+        row.reason = group[0].event.reason().to_owned();
         row.binding = binding(group[0]);
         report.shedding.push(row);
     }
@@ -92,7 +92,7 @@ fn count(entries: &[&Entry], is_wanted: impl Fn(&Entry) -> bool) -> u64 {
 }
 
 fn binding(entry: &Entry) -> Option<String> {
-    entry.rule.as_ref()?.binding.clone()
+    entry.event.binding().map(str::to_owned)
 }
 
 /// Groups the wanted entries by `name_of`, and returns the [`LISTED`] groups with the most events.

@@ -4,12 +4,12 @@
 //! [`Floods`] counts them by *job*: the requests whose lock and client names differ only in numbers
 //! and ids. [`Others`] counts the rest by kind, reason and domain.
 //!
-//! A counting entry covers one *spell*: a series of like events without a long pause, or *calm*,
-//! between them. Otherwise a reader would see two separate incidents as one. The pauses can be
+//! A counting entry covers one *spell*: a series of like events without an outage or a long pause,
+//! or *calm*, between them. Otherwise a reader would see two separate incidents as one. The pauses can be
 //! found only if the events are passed in the order of their times. When there are too many spells,
 //! the remaining events go into an entry that is marked as *scattered*, which may span calms.
 
-use super::entry::Entry;
+use super::entry::{Entry, Event, Group};
 use crate::figures::DOMAINS_MAX;
 use crate::keys::key;
 use leasehold_util::name_form::hash_form;
@@ -23,7 +23,7 @@ const DISTINCT_SPARE: usize = 8;
 pub(super) const SPELLS_MAX: usize = 32;
 
 /// Counts the events of the jobs that have too many to keep each with its names. There is one entry
-/// for each cause (see `Entry::cause`), job and spell.
+/// for each cause (see `Event::cause`), job and spell.
 pub(super) struct Floods {
     pub(super) entries: Vec<Entry>,
     /// The indexes in `entries`, by a hash of the cause and the job.
@@ -36,22 +36,25 @@ impl Floods {
         Self { entries: Vec::new(), places: HashMap::new(), entries_max }
     }
 
-    /// Counts `event` in the entry of its job. Returns false, and counts nothing, if the event's
+    /// Counts `entry` in the entry of its job. Returns false, and counts nothing, if the event's
     /// job is unknown or there is no room for another entry.
-    pub(super) fn count(&mut self, event: &Entry) -> bool {
-        let Some((lock, client)) = event.patterns() else { return false };
-        let key = key((event.cause(), event.domain(), hash_form(lock), hash_form(client)));
+    pub(super) fn count(&mut self, entry: &Entry) -> bool {
+        let Some((lock, client)) = entry.patterns() else { return false };
+        let key = key((entry.event.cause(), entry.domain(), hash_form(lock), hash_form(client)));
         let mut places = self.places.get(&key).into_iter().flatten();
-        if let Some(place) = places.rfind(|place| self.entries[**place].is_near(event)) {
-            self.entries[*place].absorb_of_job(event);
+        if let Some(place) = places.rfind(|place| self.entries[**place].is_near(entry)) {
+            self.entries[*place].absorb(entry);
             return true;
         }
         if self.entries.len() >= self.entries_max {
             return false;
         }
-        let mut flood = Entry { rule: event.rule.clone(), ..event.empty_count(event.domain()) };
-        flood.set_operation(event.operation());
-        flood.absorb_of_job(event);
+        // All refusals of one cause have the same rule and operation.
+        let is_refusal = matches!(entry.event, Event::Refusal { .. });
+        let event = if is_refusal { entry.event.clone() } else { entry.event.in_general() };
+        let domain = entry.domain().map(str::to_owned);
+        let patterns = Some((lock.to_owned(), client.to_owned()));
+        let flood = entry.to_count(event, Group { domain, patterns, ..Group::default() });
         self.places.entry(key).or_default().push(self.entries.len());
         self.entries.push(flood);
         true
@@ -78,34 +81,34 @@ impl Others {
         Self { is_one_spell: true, ..Self::default() }
     }
 
-    /// Counts `event`. If there is no room for its domain, it is counted without a domain.
-    pub(crate) fn count(&mut self, event: &Entry) {
-        let key_in = |domain: Option<&str>| key((event.kind, &event.reason, domain));
+    /// Counts `entry`. If there is no room for its domain, it is counted without a domain.
+    pub(crate) fn count(&mut self, entry: &Entry) {
+        let key_in = |domain: Option<&str>| key((entry.event.kind(), entry.event.reason(), domain));
         let form_in =
-            |domain: Option<&str>| key((event.kind, &event.reason, domain.map(hash_form)));
+            |domain: Option<&str>| key((entry.event.kind(), entry.event.reason(), domain.map(hash_form)));
         let spare =
-            || if self.forms.contains(&form_in(event.domain())) { 0 } else { DISTINCT_SPARE };
-        let has_room = self.places.contains_key(&key_in(event.domain()))
+            || if self.forms.contains(&form_in(entry.domain())) { 0 } else { DISTINCT_SPARE };
+        let has_room = self.places.contains_key(&key_in(entry.domain()))
             || self.places.len() < DOMAINS_MAX + spare();
-        let domain = if has_room { event.domain() } else { None };
+        let domain = if has_room { entry.domain() } else { None };
         self.forms.insert(form_in(domain));
 
         let [spell, scattered] = self.places.entry(key_in(domain)).or_default();
-        let follows_calm = spell.is_some_and(|place| !self.entries[place].is_near(event));
+        let follows_calm = spell.is_some_and(|place| !self.entries[place].is_near(entry));
         let is_scattered = !self.is_one_spell
-            && (event.is_scattered() || (follows_calm && self.later_spells >= SPELLS_MAX));
+            && (entry.group().is_some_and(|it| it.is_scattered) || (follows_calm && self.later_spells >= SPELLS_MAX));
         if follows_calm && !is_scattered && !self.is_one_spell {
             self.later_spells += 1;
             *spell = None;
         }
-        let place = if is_scattered { scattered } else { spell };
-        let place = *place.get_or_insert_with(|| {
-            self.entries.push(event.empty_count(domain));
-            self.entries.len() - 1
-        });
-        self.entries[place].absorb_other(event);
-        if is_scattered {
-            self.entries[place].set_scattered();
+        match if is_scattered { scattered } else { spell } {
+            Some(place) => self.entries[*place].absorb(entry),
+            place @ None => {
+                let domain = domain.map(str::to_owned);
+                let group = Group { domain, is_scattered, ..Group::default() };
+                *place = Some(self.entries.len());
+                self.entries.push(entry.to_count(entry.event.in_general(), group));
+            }
         }
     }
 }

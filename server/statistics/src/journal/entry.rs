@@ -1,14 +1,11 @@
-//! A notable event as the journal stores it, such as a refusal, an expiry or a concern (a problem
-//! that needs an operator).
+//! The events of clients and the concerns, as the journal stores them. The events of the cluster
+//! itself are in the module `timeline`.
 //!
-//! An [`Entry`] is one event, or several like events with their count. An entry with
-//! [`Names::Others`] is a *counting entry*: it stands for events whose own names the journal had no
-//! room for. Like events are merged only within a *spell*, a series without a long pause. A *job*
-//! is the requests whose lock and client names differ only in numbers and ids.
+//! An [`Entry`] is one [`Event`], or several like events with their count. A *counting entry* stands
+//! for events whose own names the journal had no room for. Like events are merged only within a
+//! *spell*, which is a series without a long pause and without an outage.
 //!
-//! Entries are stored and sent with postcard, and earlier releases must be able to read them. So do
-//! not add or reorder fields or variants. For the same reason the fields `code`, `detail` and
-//! `ended_at_ms` have several meanings, which the methods of [`Entry`] tell apart.
+//! These types are stored, so a change needs a new `row::FORMAT` and a migration.
 
 use leasehold_core::{ClientId, ResourceName};
 use leasehold_util::name_form::{common_name, hash_form};
@@ -17,94 +14,49 @@ use leasehold_wire::api::{JournalEntry, JournalKind, RefusalKind, Time};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::hash::Hash;
-use std::ops::Range;
 
 /// The code of the concern of a node that has no leader.
 pub(crate) const NO_LEADER: &str = "no_leader";
-
-// The reasons of a failed access (a 401 or a 403). The stored format has no `Kind` for that, so it
-// is stored as a refusal with one of these reasons.
-pub(crate) const UNAUTHENTICATED: &str = "unauthenticated";
-pub(crate) const NOT_PERMITTED: &str = "not_permitted";
+/// The reason of a failed access to a lock outside the caller's scope.
 pub(crate) const OUT_OF_SCOPE: &str = "out_of_scope";
-/// The `code` of a `members_unreachable` concern whose node is the member that did not answer.
-/// Release 0.5 stored the node that asked instead, without this code.
-const SILENT: &str = "silent";
-/// The reason of an outage in which the leader was frozen or committed nothing. Such an outage is
-/// stored as a concern, because the previous release could not read a new kind.
-pub(crate) const STANDSTILL: &str = "standstill";
-/// The longest lock or client name that a counting entry keeps. It bounds the size of a node's
-/// records (segments), two of which must fit into one message.
+/// The longest lock or client name that a counting entry keeps. It bounds the size of a segment,
+/// two of which must fit into one message.
 const NAME_BYTES_MAX: usize = 80;
-/// Two sightings of a concern that are at most this far apart belong to one spell. A concern is
-/// noted once a second, and the nodes do not do that at the same moment.
-pub(super) const SAME_SPELL_MS: u64 = JournalEntry::CLUSTER_CALM_MS;
-/// The operation of a refusal is stored as its index in this list, so do not reorder it.
-const OPERATIONS: [JournalOperation; 4] = {
-    use JournalOperation::{Acquire, Other, Release, Renew};
-    [Acquire, Renew, Release, Other]
-};
-/// The value of `ended_at_ms` that marks a scattered entry (see [`Entry::is_scattered`]).
-const SCATTERED: u64 = u64::MAX;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) enum Kind {
-    Concern,
-    /// A client has used a grant after its end.
-    StaleHolder,
+/// One of a fixed set of words, such as `wait_timeout`.
+pub(crate) type Word = Cow<'static, str>;
+
+/// What has happened.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) enum Event {
+    /// A concern was present.
+    Concern { code: Word, node: Option<u64>, domain: Option<String>, binding: Option<String> },
+    /// A member did not answer.
+    Silence { member: u64 },
+    /// A client has used a grant after its end. `ended` has how and when that grant ended.
+    StaleUse { attempt: Word, ended: Option<(Word, u64)> },
     /// A grant has expired.
     Expiry,
     /// A long wait has ended with a grant.
     Wait,
     /// A waiter has left its queue because it cancelled, disconnected or lost its lease.
-    GaveUp,
-    Refusal(RefusalKind),
-}
-
-/// One event, or several alike.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Entry {
-    pub(crate) kind: Kind,
-    /// Why it happened, as one of a fixed set of words such as `wait_timeout`, or empty. For a
-    /// concern, it is the concern's code.
-    pub(crate) reason: Cow<'static, str>,
-    /// The time of the first event.
-    pub(crate) at_ms: u64,
-    /// The time of the last event.
-    pub(crate) until_ms: u64,
-    pub(crate) count: u64,
-    pub(crate) names: Names,
-    /// How long the request waited, how long an expired grant was held, or how late a stale holder
-    /// was. For several events, it is the longest of their times.
-    pub(crate) took_ms: Option<u64>,
-    /// The holder that blocked the request.
-    pub(crate) behind: Option<ClientId>,
-    /// The error code of a refusal, or how the grant of a stale holder ended.
-    ///
-    /// In a counting entry, it holds two lines instead: the lock and the client that all events
-    /// share. A line is empty if the events differ in that name.
-    pub(crate) code: Cow<'static, str>,
-    /// The explanation for people. A failed access appends further names to it (see
-    /// [`Entry::push_name`]).
-    ///
-    /// In an entry that counts one job, it holds two lines instead: the patterns of the job's locks
-    /// and of its clients, such as `report-*`.
-    pub(crate) detail: String,
-    pub(crate) token: Option<u64>,
-    /// When the grant of a stale holder ended. Earlier releases could not read a new field, so in
-    /// other entries this field holds the operation of a refusal, or the mark [`SCATTERED`].
-    pub(crate) ended_at_ms: Option<u64>,
-    pub(crate) rule: Option<Box<Rule>>,
-}
-
-/// Whom an entry is about.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) enum Names {
-    /// The lock, the client and the node, as far as they are known.
-    Of { resource: Option<ResourceName>, client: Option<ClientId>, node: Option<u64> },
-    /// Everybody in this domain for whom there was no room for an entry with names. With `None`,
-    /// the events may be of any domain.
-    Others(Option<String>),
+    GaveUp { how: Word },
+    /// A request got an error with this `code`.
+    Refusal {
+        kind: RefusalKind,
+        reason: Word,
+        code: Word,
+        operation: Option<JournalOperation>,
+        rule: Option<Box<Rule>>,
+    },
+    /// A request has failed authentication or authorisation. A lock outside the caller's scope is
+    /// not in the entry's names, where it would use up the room of the team that owns it.
+    Access {
+        reason: Word,
+        operation: Option<JournalOperation>,
+        principal: Option<String>,
+        foreign_lock: Option<ResourceName>,
+    },
 }
 
 /// The binding, and the policy with its version, that has refused a request.
@@ -115,135 +67,163 @@ pub(crate) struct Rule {
     pub(crate) version: Option<String>,
 }
 
-impl Kind {
-    /// The kind under which the API lists an entry of this kind and `reason`.
-    pub(crate) fn listed(self, reason: &str) -> JournalKind {
+/// One event, or several alike.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    pub(crate) event: Event,
+    pub(crate) names: Names,
+    /// The time of the first event.
+    pub(crate) at_ms: u64,
+    /// The time of the last event.
+    pub(crate) until_ms: u64,
+    pub(crate) count: u64,
+    /// How long the request waited, how long an expired grant was held, or how late a stale holder
+    /// was. For several events, it is the longest of their times.
+    pub(crate) took_ms: Option<u64>,
+    /// The holder that blocked the request.
+    pub(crate) behind: Option<ClientId>,
+    pub(crate) token: Option<u64>,
+    /// The explanation for people.
+    pub(crate) detail: String,
+    /// When the last outage before this entry began, or 0. `Timeline::date` sets it before a fold.
+    #[serde(skip)]
+    pub(crate) outage_ms: u64,
+}
+
+/// Whom an entry is about.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) enum Names {
+    /// The lock and the client, as far as they are known.
+    Of { resource: Option<ResourceName>, client: Option<ClientId> },
+    /// The callers of a counting entry.
+    Others(Box<Group>),
+}
+
+/// What is true of all events of a counting entry.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Group {
+    /// `None` if the events may be of any domain.
+    pub(crate) domain: Option<String>,
+    /// Empty if the events differ in it.
+    pub(crate) lock: String,
+    /// Empty if the events differ in it.
+    pub(crate) client: String,
+    /// The patterns of the locks and of the clients, such as `report-*`, if the names differ only
+    /// in numbers and ids.
+    pub(crate) patterns: Option<(String, String)>,
+    /// Whether the events may belong to several spells.
+    pub(crate) is_scattered: bool,
+}
+
+impl Event {
+    /// The kind under which the API lists this event.
+    pub(crate) fn kind(&self) -> JournalKind {
         match self {
-            Self::Concern => JournalKind::Concern,
-            Self::StaleHolder => JournalKind::StaleHolder,
+            Self::Concern { .. } | Self::Silence { .. } => JournalKind::Concern,
+            Self::StaleUse { .. } => JournalKind::StaleHolder,
             Self::Expiry => JournalKind::Expiry,
             Self::Wait => JournalKind::Wait,
-            Self::GaveUp => JournalKind::GaveUp,
-            Self::Refusal(RefusalKind::Policy) => JournalKind::Denial,
-            Self::Refusal(RefusalKind::Shed) => JournalKind::Shed,
-            Self::Refusal(_) if reason == "wait_timeout" => JournalKind::Timeout,
-            Self::Refusal(_)
-                if matches!(reason, UNAUTHENTICATED | NOT_PERMITTED | OUT_OF_SCOPE) =>
-            {
-                JournalKind::Access
+            Self::GaveUp { .. } => JournalKind::GaveUp,
+            Self::Refusal { kind: RefusalKind::Policy, .. } => JournalKind::Denial,
+            Self::Refusal { kind: RefusalKind::Shed, .. } => JournalKind::Shed,
+            Self::Refusal { reason, .. } if reason == "wait_timeout" => JournalKind::Timeout,
+            Self::Refusal { .. } => JournalKind::Refusal,
+            Self::Access { .. } => JournalKind::Access,
+        }
+    }
+
+    /// The API's `reason`, or an empty text.
+    pub(crate) fn reason(&self) -> &str {
+        match self {
+            Self::Concern { code: word, .. }
+            | Self::StaleUse { attempt: word, .. }
+            | Self::GaveUp { how: word }
+            | Self::Refusal { reason: word, .. }
+            | Self::Access { reason: word, .. } => word,
+            Self::Silence { .. } => "members_unreachable",
+            Self::Expiry | Self::Wait => "",
+        }
+    }
+
+    pub(crate) fn refusal_kind(&self) -> Option<RefusalKind> {
+        let Self::Refusal { kind, .. } = self else { return None };
+        Some(*kind)
+    }
+
+    pub(crate) fn binding(&self) -> Option<&str> {
+        match self {
+            Self::Concern { binding, .. } => binding.as_deref(),
+            Self::Refusal { rule: Some(rule), .. } => rule.binding.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// What happened, without to whom. Events with the same cause are like events.
+    pub(super) fn cause(&self) -> impl Hash {
+        let refusal = self.refusal_kind().map(|_kind| self);
+        (self.kind(), self.reason(), self.binding(), refusal)
+    }
+
+    /// This event with nothing but its kind and its reason.
+    pub(super) fn in_general(&self) -> Self {
+        let reason = Word::Owned(self.reason().to_owned());
+        match self {
+            Self::Concern { .. } | Self::Silence { .. } => {
+                Self::Concern { code: reason, node: None, domain: None, binding: None }
             }
-            Self::Refusal(_) => JournalKind::Refusal,
+            Self::StaleUse { .. } => Self::StaleUse { attempt: reason, ended: None },
+            Self::Refusal { kind, .. } => {
+                Self::Refusal { kind: *kind, reason, code: "".into(), operation: None, rule: None }
+            }
+            Self::Access { .. } => {
+                Self::Access { reason, operation: None, principal: None, foreign_lock: None }
+            }
+            Self::Expiry | Self::Wait | Self::GaveUp { .. } => self.clone(),
         }
     }
 }
 
 impl Names {
+    pub(crate) const NONE: Self = Self::Of { resource: None, client: None };
+
     pub(crate) fn of(resource: &ResourceName, client: &ClientId) -> Self {
-        Self::Of { resource: Some(resource.clone()), client: Some(client.clone()), node: None }
+        Self::Of { resource: Some(resource.clone()), client: Some(client.clone()) }
     }
 }
 
 impl Entry {
-    pub(crate) fn new(kind: Kind, names: Names, at_ms: u64) -> Self {
+    pub(crate) fn new(event: Event, names: Names, at_ms: u64) -> Self {
         Self {
-            kind,
-            reason: Cow::Borrowed(""),
+            event,
+            names,
             at_ms,
             until_ms: at_ms,
             count: 1,
-            names,
             took_ms: None,
             behind: None,
-            code: Cow::Borrowed(""),
-            detail: String::new(),
             token: None,
-            ended_at_ms: None,
-            rule: None,
+            detail: String::new(),
+            outage_ms: 0,
         }
     }
 
-    /// The concern that a member does not answer.
-    pub(crate) fn of_silence(member: u64, at_ms: u64) -> Self {
-        let names = Names::Of { resource: None, client: None, node: Some(member) };
-        Self {
-            reason: "members_unreachable".into(),
-            code: SILENT.into(),
-            detail: format!("Node {member} did not answer."),
-            ..Self::new(Kind::Concern, names, at_ms)
-        }
-    }
-
-    /// The outage of a leader that was frozen, or committed nothing, during `time_ms`.
-    pub(crate) fn of_standstill(leader: u64, time_ms: Range<u64>) -> Self {
-        let names = Names::Of { resource: None, client: None, node: Some(leader) };
-        Self {
-            reason: STANDSTILL.into(),
-            until_ms: time_ms.end,
-            detail: format!("Node {leader} stood still, so nothing was granted or released."),
-            ..Self::new(Kind::Concern, names, time_ms.start)
-        }
-    }
-
-    /// A new counting entry, with a count of 0, for events of this kind and reason in `domain`.
-    pub(crate) fn empty_count(&self, domain: Option<&str>) -> Self {
-        let names = Names::Others(domain.map(str::to_owned));
-        Self { reason: self.reason.clone(), count: 0, ..Self::new(self.kind, names, self.at_ms) }
-    }
-
-    /// What happened, without to whom. Events with the same cause are like events.
-    pub(super) fn cause(&self) -> impl Hash {
-        (self.kind, &self.reason, &self.rule, self.operation())
-    }
-
-    /// `None` unless it is a refusal whose operation is on record.
-    pub(super) fn operation(&self) -> Option<JournalOperation> {
-        let place = self.ended_at_ms.filter(|_| matches!(self.kind, Kind::Refusal(_)))?;
-        OPERATIONS.get(usize::try_from(place).ok()?).copied()
-    }
-
-    pub(crate) fn set_operation(&mut self, operation: Option<JournalOperation>) {
-        let place = OPERATIONS.iter().position(|it| Some(*it) == operation);
-        self.ended_at_ms = place.map(|place| place as u64);
-    }
-
-    /// Whether this is a counting entry whose events may belong to several spells.
-    pub(super) fn is_scattered(&self) -> bool {
-        self.ended_at_ms == Some(SCATTERED)
-    }
-
-    pub(super) fn set_scattered(&mut self) {
-        self.ended_at_ms = Some(SCATTERED);
-    }
-
-    /// Whether this is a refusal because the cluster had no working leader.
-    pub(super) fn is_unavailable(&self) -> bool {
-        self.kind == Kind::Refusal(RefusalKind::Unavailable)
-            && JournalEntry::UNAVAILABLE.contains(&&*self.reason)
+    pub(crate) fn is(&self, kind: JournalKind) -> bool {
+        self.event.kind() == kind
     }
 
     /// The longest pause within one spell of such events. It is short for concerns and for refusals
-    /// without a leader, because otherwise two brief outages would read as one long one.
+    /// without a leader, because otherwise two brief troubles would read as one long one.
     pub(super) fn pause_max_ms(&self) -> u64 {
-        // Each note of a standstill has its whole time so far, so its notes overlap. In any pause
-        // between two notes the leader has served.
-        if self.kind == Kind::Concern && self.reason == STANDSTILL {
-            return 0;
-        }
-        let is_of_cluster = self.kind == Kind::Concern || self.is_unavailable();
-        if is_of_cluster { SAME_SPELL_MS } else { JournalEntry::CALM_MS }
+        let is_unavailable = JournalEntry::UNAVAILABLE.contains(&self.event.reason());
+        let is_of_cluster = is_unavailable || self.is(JournalKind::Concern);
+        if is_of_cluster { JournalEntry::CLUSTER_CALM_MS } else { JournalEntry::CALM_MS }
     }
 
-    /// Whether the two entries are close enough in time to belong to one spell.
+    /// Whether the two entries belong to one spell.
     pub(super) fn is_near(&self, other: &Self) -> bool {
         let pause_ms =
             self.at_ms.max(other.at_ms).saturating_sub(self.until_ms.min(other.until_ms));
-        pause_ms <= self.pause_max_ms()
-    }
-
-    /// The member that did not answer, if this entry comes from [`Self::of_silence`].
-    pub(crate) fn silent_node(&self) -> Option<u64> {
-        let Names::Of { node, .. } = self.names else { return None };
-        if self.code == SILENT { node } else { None }
+        self.outage_ms == other.outage_ms && pause_ms <= self.pause_max_ms()
     }
 
     pub(crate) fn resource(&self) -> Option<&ResourceName> {
@@ -256,98 +236,71 @@ impl Entry {
         client.as_ref()
     }
 
-    pub(crate) fn domain(&self) -> Option<&str> {
-        match &self.names {
-            Names::Of { resource, .. } => resource.as_ref().map(ResourceName::domain),
-            Names::Others(domain) => domain.as_deref(),
-        }
+    /// `None` unless this is a counting entry.
+    pub(crate) fn group(&self) -> Option<&Group> {
+        let Names::Others(group) = &self.names else { return None };
+        Some(group)
     }
 
-    /// Whether this is a counting entry.
     pub(crate) fn is_others(&self) -> bool {
-        matches!(self.names, Names::Others(_))
+        self.group().is_some()
+    }
+
+    pub(crate) fn domain(&self) -> Option<&str> {
+        match (&self.names, &self.event) {
+            (Names::Others(group), _) => group.domain.as_deref(),
+            (_, Event::Concern { domain, .. }) => domain.as_deref(),
+            _ => self.resource().map(ResourceName::domain),
+        }
     }
 
     /// The lock and the client that all events of this entry have. A name is empty if it is
     /// unknown, or if the events differ in it.
     pub(crate) fn shared_names(&self) -> (&str, &str) {
-        if self.is_others() {
-            return self.code.split_once('\n').unwrap_or_default();
+        match &self.names {
+            Names::Others(group) => (&group.lock, &group.client),
+            Names::Of { resource, client } => (
+                resource.as_ref().map_or("", ResourceName::as_str),
+                client.as_ref().map_or("", ClientId::as_str),
+            ),
         }
-        (
-            self.resource().map_or("", ResourceName::as_str),
-            self.client().map_or("", ClientId::as_str),
-        )
     }
 
-    /// Adds `event` to this counting entry, which keeps only the names that all its events share.
-    pub(crate) fn absorb_other(&mut self, event: &Self) {
-        let (lock, client) = event.shared_names();
-        let own = self.shared_names();
-        let is_first = self.count == 0;
-        let stays =
-            |name: &str, own: &str| name == own || (is_first && name.len() <= NAME_BYTES_MAX);
-        let lock = if stays(lock, own.0) { lock } else { "" };
-        let client = if stays(client, own.1) { client } else { "" };
-        if (lock, client) != own {
-            self.code = format!("{lock}\n{client}").into();
-        }
-        self.absorb(event);
-    }
-
-    /// The patterns of this entry's locks and clients, if all its events belong to one job. For an
-    /// entry with names, the patterns are those names, unless they are too long.
+    /// The patterns of this entry's locks and clients. For an entry with names, the patterns are
+    /// those names, unless they are too long.
     pub(crate) fn patterns(&self) -> Option<(&str, &str)> {
-        if self.is_others() {
-            return self.detail.split_once('\n');
+        if let Some(group) = self.group() {
+            return group.patterns.as_ref().map(|(lock, client)| (&**lock, &**client));
         }
         let (lock, client) = self.shared_names();
         let fits = lock.len().max(client.len()) <= NAME_BYTES_MAX;
         (!lock.is_empty() && fits).then_some((lock, client))
     }
 
-    /// Counts an event of the job that this entry counts, and widens the entry's patterns to cover
-    /// the event.
-    pub(crate) fn absorb_of_job(&mut self, event: &Self) {
-        if let Some((lock, client)) = event.patterns() {
-            let (own_lock, own_client) = self.patterns().unwrap_or((lock, client));
-            self.detail = [common_name(own_lock, lock), common_name(own_client, client)].join("\n");
-        }
-        self.absorb_other(event);
+    /// A counting entry for this entry's events, and later for others that are an `event` too.
+    pub(super) fn to_count(&self, event: Event, group: Group) -> Self {
+        let kept = |name: &str| if name.len() <= NAME_BYTES_MAX { name.into() } else { "".into() };
+        let (lock, client) = self.shared_names();
+        let names = Names::Others(Box::new(Group { lock: kept(lock), client: kept(client), ..group }));
+        let Self { until_ms, count, took_ms, outage_ms, .. } = *self;
+        Self { until_ms, count, took_ms, outage_ms, ..Self::new(event, names, self.at_ms) }
     }
 
-    /// Stores a name for which the format has no field, as a further line of `detail`. A failed
-    /// access stores its principal this way, and then the lock if that is outside the caller's
-    /// scope.
-    pub(crate) fn push_name(&mut self, name: &str) {
-        self.detail.push('\n');
-        self.detail.push_str(name);
-    }
-
-    fn pop_name(&mut self) -> Option<String> {
-        let name = self.detail.split_off(self.detail.rfind('\n')? + 1);
-        self.detail.pop();
-        Some(name)
-    }
-
-    /// For an access outside the caller's scope, moves the lock from `detail` into `names`, so that
-    /// a reader can filter by it. It is not stored in `names`, because there it would use up the
-    /// room for the events of the team that owns the lock.
-    pub(crate) fn name_foreign_lock(&mut self) {
-        if self.reason == OUT_OF_SCOPE
-            && let Some(lock) = self.pop_name()
-            && let Names::Of { resource, .. } = &mut self.names
-        {
-            *resource = ResourceName::parse(&lock).ok();
-        }
-    }
-
-    /// Adds the events of `other` to this entry. Parts of the explanation and the blocking holder
-    /// are dropped if the two entries differ in them.
+    /// Adds the events of `other` to this entry, which keeps only what is true of both.
     pub(crate) fn absorb(&mut self, other: &Self) {
-        // One binding can have several rules, and only their explanations tell them apart. Keeping
-        // one explanation would blame that rule for the denials of another.
-        if !self.is_others() && self.detail != other.detail {
+        if let Names::Others(group) = &mut self.names {
+            let (lock, client) = other.shared_names();
+            for (own, name) in [(&mut group.lock, lock), (&mut group.client, client)] {
+                if own != name {
+                    own.clear();
+                }
+            }
+            if let (Some(own), Some((lock, client))) = (&mut group.patterns, other.patterns()) {
+                *own = (common_name(&own.0, lock), common_name(&own.1, client));
+            }
+        } else if self.detail != other.detail {
+            // One binding can have several rules, and only their explanations tell them apart.
+            // Keeping one explanation would blame that rule for the denials of another.
             let is_same_form = hash_form(&self.detail) == hash_form(&other.detail);
             self.detail =
                 if is_same_form { common_name(&self.detail, &other.detail) } else { String::new() };
@@ -360,42 +313,48 @@ impl Entry {
     }
 
     /// Converts the entry into the type that the API returns.
-    pub(crate) fn into_shape(mut self) -> JournalEntry {
-        let unless_empty = |text: String| (!text.is_empty()).then_some(text);
-        let mut shape = JournalEntry::new(self.kind.listed(&self.reason), Time(self.at_ms));
+    pub(crate) fn into_shape(self) -> JournalEntry {
+        let unless_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        let mut shape = JournalEntry::new(self.event.kind(), Time(self.at_ms));
         shape.until = Time(self.until_ms);
         shape.count = self.count;
-        shape.others = self.is_others();
-        shape.scattered = self.is_scattered();
-        shape.operation = self.operation();
+        shape.reason = unless_empty(self.event.reason());
+        shape.binding = self.event.binding().map(str::to_owned);
         shape.domain = self.domain().map(str::to_owned);
         shape.resource = self.resource().map(ResourceName::to_string);
         shape.client_id = self.client().map(ClientId::to_string);
-        if let Names::Of { node, .. } = self.names {
-            shape.node = node;
-        }
-        if shape.others {
-            let (lock, client) = self.patterns().unwrap_or_default();
-            shape.resource_pattern = unless_empty(lock.to_owned());
-            shape.client_pattern = unless_empty(client.to_owned());
-            self.detail.clear();
-        }
-        if shape.kind == JournalKind::Access {
-            shape.principal = self.pop_name();
-        }
-        shape.reason = unless_empty(self.reason.into_owned());
-        shape.detail = unless_empty(self.detail);
-        shape.behind = self.behind.map(|client| client.to_string());
+        shape.detail = unless_empty(&self.detail);
+        shape.behind = self.behind.as_ref().map(ClientId::to_string);
         shape.token = self.token;
-        match self.kind {
-            Kind::Expiry => shape.held_ms = self.took_ms,
-            Kind::StaleHolder => shape.late_ms = self.took_ms,
-            _ => shape.waited_ms = self.took_ms,
+        if let Some(group) = self.group() {
+            let (lock, client) = self.patterns().unwrap_or_default();
+            shape.others = true;
+            shape.scattered = group.is_scattered;
+            shape.resource_pattern = unless_empty(lock);
+            shape.client_pattern = unless_empty(client);
         }
-        if let Some(rule) = self.rule {
-            shape.binding = rule.binding;
-            shape.policy = rule.policy;
-            shape.version = rule.version;
+        match self.event {
+            Event::Concern { node, .. } => shape.node = node,
+            Event::Silence { member } => {
+                shape.node = Some(member);
+                shape.detail = Some(format!("Node {member} did not answer."));
+            }
+            Event::StaleUse { .. } => shape.late_ms = self.took_ms,
+            Event::Expiry => {
+                let granted_ms = self.took_ms.map(|held_ms| self.at_ms.saturating_sub(held_ms));
+                shape.held_ms = self.took_ms;
+                shape.extended = self.count == 1 && granted_ms.is_some_and(|ms| ms < self.outage_ms);
+            }
+            Event::Wait | Event::GaveUp { .. } => shape.waited_ms = self.took_ms,
+            Event::Refusal { operation, rule, .. } => {
+                Rule { policy: shape.policy, version: shape.version, .. } = *rule.unwrap_or_default();
+                shape.operation = operation;
+                shape.waited_ms = self.took_ms;
+            }
+            Event::Access { operation, principal, .. } => {
+                shape.operation = operation;
+                shape.principal = principal;
+            }
         }
         shape
     }

@@ -5,14 +5,15 @@
 //! hour and two hours. The longer rows are fewer to read, but keep fewer names. Events whose names
 //! were dropped are only counted, in entries with `Names::Others`.
 
-use super::entry::{Entry, Kind, Names, OUT_OF_SCOPE};
+use super::entry::{Entry, Event, Names, OUT_OF_SCOPE};
 use super::period::{Ahead, Grid};
-use super::row::{Change, Row};
+use super::row::Row;
 use super::store::View;
 use super::tier::Tier;
 use leasehold_core::search::lower_case;
 use leasehold_core::{ClientId, ResourceName, Scope};
 use leasehold_node::JournalFault;
+use leasehold_wire::api::JournalKind;
 use memchr::memmem;
 use std::sync::Arc;
 
@@ -56,8 +57,6 @@ pub struct Filter {
 #[derive(Default)]
 pub(crate) struct Found {
     pub(crate) entries: Vec<Entry>,
-    /// The starts, stops and elections in the rows that were read. They are not filtered.
-    pub(crate) changes: Vec<Change>,
     /// Whether matching events may be missing, because they were counted without their names.
     pub(crate) is_capped: bool,
 }
@@ -97,13 +96,12 @@ impl Filter {
         view: &View<'_>,
         grid: &Grid,
         is_detailed: bool,
-        wanted: &dyn Fn(Kind) -> bool,
+        wanted: &dyn Fn(JournalKind) -> bool,
     ) -> Result<Found, JournalFault> {
         let times_ms = grid.row_times_ms();
         let mut found = Found::default();
         let search = self.search.as_deref().map(lower_case);
         let mut take = |_, row: &Row<'_>| {
-            found.changes.extend_from_slice(&row.changes);
             if !row.kinds.iter().any(|kind| wanted(*kind)) {
                 return Ok(());
             }
@@ -115,9 +113,14 @@ impl Filter {
             if !self.may_be_in(row.entry_bytes, search.as_deref()) {
                 return Ok(());
             }
-            for mut entry in row.entries()?.into_iter().filter(|entry| wanted(entry.kind)) {
+            for mut entry in row.entries()?.into_iter().filter(|entry| wanted(entry.event.kind())) {
                 found.is_capped |= entry.is_others() && self.meets(entry.domain());
-                entry.name_foreign_lock();
+                // A reader can filter by a lock that was outside the caller's scope too.
+                if let Event::Access { foreign_lock: lock @ Some(_), .. } = &entry.event
+                    && let Names::Of { resource, .. } = &mut entry.names
+                {
+                    resource.clone_from(lock);
+                }
                 if self.takes(&entry, search.as_deref()) {
                     found.entries.push(entry);
                 }
@@ -156,6 +159,7 @@ impl Filter {
                 entry.until_ms = date_ms;
             }
         }
+        view.contents.timeline.date(&mut found.entries);
         Ok(found)
     }
 
@@ -197,15 +201,16 @@ impl Filter {
     /// Whether the reader is allowed to see the entry.
     pub(crate) fn may_see(&self, entry: &Entry) -> bool {
         let has_domain = entry.domain().is_some_and(|domain| self.scope.covers_domain(domain));
-        match (&entry.names, entry.kind) {
-            (_, Kind::Concern) if CONCERN_ALL.contains(&&*entry.reason) => true,
+        let reason = entry.event.reason();
+        match (&entry.names, entry.event.kind()) {
+            (_, JournalKind::Concern) if CONCERN_ALL.contains(&reason) => true,
             // The concern's text may count other locks of the domain, so the reader's scope must
             // cover the whole domain.
-            (_, Kind::Concern) if CONCERN_OWNER.contains(&&*entry.reason) => has_domain,
-            (_, Kind::Concern) => !self.is_team && self.scope.is_whole(),
+            (_, JournalKind::Concern) if CONCERN_OWNER.contains(&reason) => has_domain,
+            (_, JournalKind::Concern) => !self.is_team && self.scope.is_whole(),
             // A caller has named a lock outside its scope. If the lock's team saw the entry, one
             // team could put names of its choice on the pages of another.
-            _ if entry.reason == OUT_OF_SCOPE => !self.is_team && self.scope.is_whole(),
+            _ if reason == OUT_OF_SCOPE => !self.is_team && self.scope.is_whole(),
             (Names::Of { resource: Some(name), .. }, _) => self.scope.covers(name.as_str()),
             _ => has_domain || self.scope.is_whole(),
         }

@@ -12,11 +12,11 @@
 //!
 //! - A *cause* is what happened: an entry's kind, reason, binding and operation.
 //! - A *job* is the requests whose lock and client names differ only in numbers and ids.
-//! - A *spell* is a series of like events without a long pause. Each spell has its own examples and
-//!   counts, because a reader could not tell two incidents apart again once they were merged.
+//! - A *spell* is a series of like events without a long pause or an outage. Each spell has its own
+//!   examples and counts, because a reader could not tell two incidents apart again once they were merged.
 
 use super::counts::{Floods, Others};
-use super::entry::{Entry, Kind, Names};
+use super::entry::Entry;
 use crate::keys::{job, key};
 use leasehold_util::name_form::hash_form;
 use leasehold_wire::api::JournalKind;
@@ -101,7 +101,7 @@ impl Groups {
 
     /// The groups of an entry before they are split into spells.
     fn of_all_times(entry: &Entry) -> Self {
-        let cause = key(entry.cause());
+        let cause = key(entry.event.cause());
         let job = key((cause, entry.resource().map(|resource| job(resource, entry.client()))));
         Self {
             subject: subject(entry),
@@ -123,6 +123,7 @@ struct Spells(HashMap<u64, (u64, u64)>);
 impl Spells {
     /// The key of an entry's spell within its group. The entries must come oldest first.
     fn key(&mut self, group: u64, entry: &Entry) -> u64 {
+        let group = key((group, entry.outage_ms));
         let (spell, until_ms) = self.0.entry(group).or_insert((group, entry.until_ms));
         if entry.at_ms.saturating_sub(*until_ms) > entry.pause_max_ms() {
             *spell = key((group, entry.at_ms));
@@ -135,21 +136,8 @@ impl Spells {
 /// A hash that is equal for the repeats of one event, which have the same cause and names. The uses
 /// of two different ended grants are no repeats, even if their names are the same.
 fn subject(entry: &Entry) -> u64 {
-    if entry.kind == Kind::Concern
-        && let Names::Of { node, .. } = &entry.names
-    {
-        // A concern is about the names in its first sentence, as in "The last 3 grants for `a/b` all
-        // expired". Any other lock or client is only its latest, and changes while it lasts.
-        let claim = entry.detail.split(". ").next().unwrap_or_default();
-        let (lock, client) = entry.shared_names();
-        let about = [lock, client].map(|name| claim.contains(&format!("`{name}`")).then_some(name));
-        return key((entry.cause(), &entry.code, entry.domain(), node, about));
-    }
-    let grant = entry.token.filter(|_token| entry.kind == Kind::StaleHolder);
-    // The `detail` of a failed access names its principal, and the failures of two principals are
-    // no repeats.
-    let is_access = entry.kind.listed(&entry.reason) == JournalKind::Access;
-    key((entry.cause(), &entry.names, grant, is_access.then_some(&entry.detail)))
+    let grant = entry.token.filter(|_token| entry.is(JournalKind::StaleHolder));
+    key((&entry.event, &entry.names, grant))
 }
 
 /// Returns the entries that keep their names, followed by the entries that count all the rest.
@@ -187,7 +175,7 @@ pub(crate) fn fold(entries: Vec<Entry>, room: Room) -> Vec<Entry> {
     unlisted.sort_by_key(|(entry, _)| Reverse(entry.until_ms));
     unlisted.retain(|(entry, is_in_flood)| !(*is_in_flood && floods.count(entry)));
     for (entry, _) in &unlisted {
-        if !(room.counts_by_job && entry.kind != Kind::Concern && floods.count(entry)) {
+        if !(room.counts_by_job && !entry.is(JournalKind::Concern) && floods.count(entry)) {
             rest.count(entry);
         }
     }
@@ -198,7 +186,7 @@ pub(crate) fn fold(entries: Vec<Entry>, room: Room) -> Vec<Entry> {
 
 /// Whether the entry reports a state that is seen again and again, and not a single event.
 fn is_lasting(entry: &Entry) -> bool {
-    matches!(entry.kind, Kind::Concern | Kind::StaleHolder)
+    matches!(entry.event.kind(), JournalKind::Concern | JournalKind::StaleHolder)
 }
 
 /// Chooses `limit` entries round robin, as [`fold`] does, and drops the rest. Returns the chosen
@@ -216,7 +204,7 @@ fn in_turns(entries: Vec<Entry>) -> Vec<(Groups, Entry)> {
     let mut order: Vec<usize> = (0..entries.len()).collect();
     order.sort_by_key(|index| {
         let entry = &entries[*index];
-        let waited_ms = entry.took_ms.filter(|_ms| entry.kind != Kind::StaleHolder);
+        let waited_ms = entry.took_ms.filter(|_ms| !entry.is(JournalKind::StaleHolder));
         Reverse((waited_ms, entry.until_ms, *index))
     });
     // Each pass numbers the entries within their groups and sorts by that number. The sort is
@@ -244,8 +232,8 @@ fn in_turns(entries: Vec<Entry>) -> Vec<(Groups, Entry)> {
     order.into_iter().filter_map(|index| Some((groups[index], entries[index].take()?))).collect()
 }
 
-/// Merges the repeated sightings of a concern into one entry for each spell, with the latest names
-/// and text. Also merges the like uses of one ended grant within a spell.
+/// Merges the repeated sightings of a concern into one entry for each spell, with the latest
+/// text. Also merges the like uses of one ended grant within a spell.
 fn join_lasting(entries: Vec<Entry>) -> Vec<Entry> {
     let (lasting, mut joined): (Vec<_>, Vec<_>) = entries.into_iter().partition(is_lasting);
     let mut lasting: Vec<_> = lasting.into_iter().map(|entry| (subject(&entry), entry)).collect();
@@ -254,10 +242,9 @@ fn join_lasting(entries: Vec<Entry>) -> Vec<Entry> {
         if subject != earlier_subject || !earlier.is_near(later) {
             return false;
         }
-        if later.kind == Kind::Concern {
+        if later.is(JournalKind::Concern) {
             earlier.until_ms = earlier.until_ms.max(later.until_ms);
             earlier.detail = std::mem::take(&mut later.detail);
-            std::mem::swap(&mut earlier.names, &mut later.names);
         } else {
             earlier.absorb(later);
         }
@@ -271,12 +258,16 @@ fn join_lasting(entries: Vec<Entry>) -> Vec<Entry> {
 mod tests {
     use super::*;
     use crate::figures::DOMAINS_MAX;
-    use crate::journal::entry::Rule;
-    use crate::journal::testing::denial;
+    use crate::journal::entry::{Event, Rule};
+    use crate::journal::testing::{concern, denial};
 
     fn denial_by(binding: &str, resource: &str, client: &str, at_ms: u64) -> Entry {
         let rule = Rule { binding: Some(binding.to_owned()), ..Rule::default() };
-        Entry { rule: Some(Box::new(rule)), ..denial(resource, client, at_ms) }
+        let mut entry = denial(resource, client, at_ms);
+        if let Event::Refusal { rule: own, .. } = &mut entry.event {
+            *own = Some(Box::new(rule));
+        }
+        entry
     }
 
     #[test]
@@ -358,7 +349,7 @@ mod tests {
     #[test]
     fn the_longest_wait_stays() {
         let waits = (1..=1_000).map(|number| Entry {
-            kind: Kind::Wait,
+            event: Event::Wait,
             took_ms: Some(if number == 7 { 95_000 } else { 2_000 }),
             ..denial("pay/1", &format!("worker-{number}"), number)
         });
@@ -368,23 +359,15 @@ mod tests {
 
     #[test]
     fn a_concern_about_one_lock_does_not_take_over_the_start_of_another() {
-        let starts = |claim: fn(&str) -> String| {
-            let seen = |(lock, at_ms)| Entry {
-                kind: Kind::Concern,
-                detail: format!("{}. The latest was `{lock}`.", claim(lock)),
-                ..denial(lock, "job", at_ms)
-            };
-            let spells = fold([("pay/a", 1_000), ("pay/b", 2_000)].map(seen).into(), Room::BRIEF);
-            Vec::from_iter(spells.iter().map(|spell| spell.at_ms))
-        };
-        assert_eq!(starts(|lock| format!("All requests for `{lock}` were denied")), [2_000, 1_000]);
-        assert_eq!(starts(|_| "All requests in `pay` were denied".to_owned()), [1_000]);
+        let seen = |(lock, at_ms)| Entry { event: concern("x", None), ..denial(lock, "job", at_ms) };
+        let spells = fold([("pay/a", 1_000), ("pay/b", 2_000)].map(seen).into(), Room::BRIEF);
+        assert_eq!(Vec::from_iter(spells.iter().map(|spell| spell.at_ms)), [2_000, 1_000]);
     }
 
     #[test]
     fn a_concern_has_one_entry_for_each_spell() {
         let seen =
-            |at_ms| Entry { kind: Kind::Concern, ..denial(&format!("pay/{at_ms}"), "job", at_ms) };
+            |at_ms| Entry { event: concern("x", None), ..denial("pay/1", "job", at_ms) };
         let seconds = [1, 2, 2, 3, 60, 61].map(|second| seen(second * 1_000));
         let spells: Vec<_> =
             fold(seconds.into(), Room::BRIEF).iter().map(|it| (it.at_ms, it.until_ms)).collect();

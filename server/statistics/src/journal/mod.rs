@@ -2,7 +2,7 @@
 //! every node.
 //!
 //! Each node records what it sees into a *segment*. It *seals* the segment, which closes it for
-//! good and begins the next, every 5 s, or every minute while the node is idle. It also seals when
+//! good and begins the next, every 5 s. It also seals when
 //! the leader changes and when it stops. Every member keeps a copy of every node's segments, and
 //! adds each one to a sum for its quarter of an hour and to a sum for its two hours. So a reader
 //! needs only its own node's file and the members' unsealed segments, and a crash loses only what
@@ -13,14 +13,19 @@
 //!
 //! | modules | subject |
 //! | --- | --- |
-//! | `entry`, `row` | the stored form of an event, and of a segment or a sum |
-//! | `coverage`, `pace` | which times are on record, and when a node's next segment is due |
+//! | `entry`, `timeline` | the stored events of clients, and those of the cluster |
+//! | `absence` | how a new leader finds the outage that it has ended |
+//! | `row`, `migration` | the stored form of a segment or a sum, and the conversion of older ones |
+//! | `coverage` | which times are on record |
 //! | `tier` | the three resolutions in which time is stored |
 //! | `fold`, `counts` | how a flood of events is reduced to examples and counts |
 //! | `store`, `writer` | the file and its size limit |
 //! | `clock` | the time that the members share |
 //! | `period`, `filter`, `list` | the answers to readers |
 
+pub(crate) mod absence;
+#[cfg(test)]
+mod absence_tests;
 pub(crate) mod clock;
 pub(crate) mod counts;
 pub(crate) mod coverage;
@@ -30,7 +35,7 @@ pub(crate) mod entry;
 pub(crate) mod filter;
 pub(crate) mod fold;
 pub(crate) mod list;
-pub(crate) mod pace;
+mod migration;
 pub(crate) mod period;
 pub(crate) mod row;
 pub(crate) mod store;
@@ -41,6 +46,7 @@ pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tier;
+pub(crate) mod timeline;
 #[cfg(test)]
 mod verdict_tests;
 #[cfg(test)]

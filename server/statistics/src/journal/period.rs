@@ -3,23 +3,21 @@
 //!
 //! The journal stores rows of a minute, a quarter of an hour and two hours, which are its three
 //! *tiers*. A grid uses the finest tier that is still kept and needs few enough steps. It also
-//! lists the period's *gaps* (times whose record is lost) and the *outages* (times without a leader).
+//! lists the period's *gaps* (times whose record is lost).
 //! Those depend on which members still run, which a [`Round`] tells.
 
-use super::coverage::{Role, Run, Span};
-use super::pace::Pace;
+use super::absence::Absence;
+use super::coverage::{End, Span, gap_of_leader};
 use super::row::Segment;
 use super::store::View;
 use super::tier::{MINUTE_MS, Tier};
+use super::timeline::What;
 use leasehold_node::date_of;
 use leasehold_wire::api::{Journal, JournalGap, Time, Window};
 use std::ops::Range;
 
 /// The most steps in a grid. A chart has no room for more, and each step adds to a reader's work.
 const STEPS_MAX: u64 = 121;
-/// A leader notes within this time of its election that the clock was set back. So an outage that
-/// ends this close to a set-back is taken to be an effect of the wrong clock.
-const SET_BACK_NOTED_MS: u64 = 10_000;
 
 /// The time that a reader asks about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,6 +46,12 @@ pub(crate) struct Round {
     /// The members that have answered.
     pub(crate) nodes: Vec<u64>,
     pub(crate) missing_nodes: Vec<u64>,
+    /// The missing nodes that do not answer Raft's status requests either. Any other missing node
+    /// runs, but is starting or has another format of the journal.
+    pub(crate) silent_nodes: Vec<u64>,
+    /// The members that have told their `absences`. A member does so once its file is open.
+    pub(crate) witnesses: Vec<u64>,
+    pub(crate) absences: Vec<Absence>,
     /// The leader, if it is among the missing nodes.
     pub(crate) silent_leader: Option<u64>,
     /// The number of the request to save the new segments, if there were any (see `Saver::save`).
@@ -55,13 +59,6 @@ pub(crate) struct Round {
     /// Whether a member has sent several segments. The size of a response is limited, so that
     /// member may have more that this node lacks.
     pub(crate) was_behind: bool,
-}
-
-impl Round {
-    /// The processes that have answered with a draft, and so have not crashed.
-    pub(crate) fn live_runs(&self) -> Vec<Run> {
-        self.drafts.iter().map(|draft| draft.span.run).collect()
-    }
 }
 
 /// Whole steps that cover a period.
@@ -79,9 +76,6 @@ pub(crate) struct Grid {
     pub(crate) kept_since_ms: u64,
     /// The gaps, cut to the grid's period, oldest first.
     pub(crate) gaps: Vec<JournalGap>,
-    /// All outages on record, oldest first. One that lies outside the period may still border on an
-    /// event inside it.
-    pub(crate) outages: Vec<Range<u64>>,
     pub(crate) ahead: Option<Ahead>,
 }
 
@@ -112,7 +106,7 @@ impl Grid {
         round: &Round,
         now_ms: u64,
     ) -> Result<Self, Forgotten> {
-        let oldest_ms = view.contents.coverage.since_ms().unwrap_or(now_ms).min(now_ms);
+        let oldest_ms = view.contents.coverage.since_ms.unwrap_or(now_ms).min(now_ms);
         let kept_since_ms = oldest_ms.max(now_ms.saturating_sub(Journal::KEPT_MS));
         let (from_ms, last_ms) = match period {
             Period::Last(ms) => (now_ms.saturating_sub(ms), now_ms),
@@ -127,21 +121,6 @@ impl Grid {
             is_kept && steps_in(&times_ms, tier.step_ms()) <= STEPS_MAX
         };
         let tier = Tier::ALL.into_iter().find(fits).unwrap_or(Tier::TwoHours);
-        let mut gaps = gaps(view, round, kept_since_ms, now_ms);
-        // Look for outages only up to the newest draft of a node that has a leader. The moments
-        // since then are on no record yet, and would look like an outage.
-        let led = round.drafts.iter().filter(|draft| draft.span.role != Role::Leaderless);
-        let known_ms = led.map(|draft| draft.span.to_ms).max().unwrap_or(now_ms).min(now_ms);
-        let mut outages = view.contents.coverage.outages(&gaps, known_ms);
-        let ahead = Ahead::find(view, now_ms);
-        // The time before a set-back of the clock has no record, because the cluster served under a
-        // wrong date. That is a gap, and no outage.
-        let is_misdated = |time: &mut Range<u64>| {
-            ahead.is_some_and(|it| it.date_ms.abs_diff(time.end) < SET_BACK_NOTED_MS)
-        };
-        let misdated = outages.extract_if(.., is_misdated);
-        gaps.extend(misdated.map(|time| JournalGap::new(Time(time.start), Time(time.end))));
-        gaps.sort_by_key(|gap| gap.from);
         let whole = Self {
             tier,
             step_ms: tier.step_ms(),
@@ -151,9 +130,8 @@ impl Grid {
             is_running: true,
             now_ms,
             kept_since_ms,
-            gaps,
-            outages,
-            ahead,
+            gaps: gaps(view, round, kept_since_ms, now_ms),
+            ahead: Ahead::find(view, now_ms),
         };
         Ok(whole.narrowed(&times_ms, tier.step_ms()))
     }
@@ -242,24 +220,23 @@ fn steps_in(times_ms: &Range<u64>, step_ms: u64) -> u64 {
 /// its gap lasts until now.
 fn gaps(view: &View<'_>, round: &Round, kept_since_ms: u64, now_ms: u64) -> Vec<JournalGap> {
     let coverage = &view.contents.coverage;
-    // The record of a removed node breaks off without a gap. But a removal that has begun may have
-    // been refused, and then the node is still a member or has started again.
-    let is_removed = |last: &&Span| {
-        let is_member =
-            round.nodes.iter().chain(&round.missing_nodes).any(|id| *id == last.run.node);
-        last.pace == Pace::Leaving && !is_member && coverage.next_start_ms(last.run).is_none()
+    // The record of a removed node breaks off without a gap, unless the removal was refused.
+    let is_whole = |last: &Span| {
+        let mut members = round.nodes.iter().chain(&round.missing_nodes);
+        let is_removed = last.end == Some(End::Removal) && members.all(|id| *id != last.run.node);
+        is_removed || round.drafts.iter().any(|draft| draft.span.run == last.run)
     };
-    let mut unbroken = round.live_runs();
-    unbroken.extend(coverage.lasts().filter(is_removed).map(|last| last.run));
-    let mut gaps = coverage.gaps(&unbroken, now_ms);
-    if let Some(leader) = round.silent_leader {
-        let own = coverage.spans().iter().filter(|span| span.run.node == leader);
-        let from = Time(own.map(|span| span.to_ms).max().unwrap_or(kept_since_ms));
-        gaps.retain(|gap| gap.node != Some(leader) || gap.from < from);
-        let mut gap = JournalGap::new(from, Time(now_ms));
-        gap.node = Some(leader);
-        gaps.push(gap);
-        gaps.sort_by_key(|gap| gap.from);
+    let mut gaps = coverage.gaps(is_whole, now_ms);
+    for event in view.contents.timeline.events() {
+        if let What::Unsaved(node) = event.what {
+            gaps.push(gap_of_leader(node, &event.time_ms));
+        }
     }
+    if let Some(leader) = round.silent_leader {
+        let from_ms = coverage.last_of(leader).map_or(kept_since_ms, |last| last.to_ms);
+        gaps.retain(|gap| gap.node != Some(leader) || gap.from.0 < from_ms);
+        gaps.push(gap_of_leader(leader, &(from_ms..now_ms)));
+    }
+    gaps.sort_by_key(|gap| gap.from);
     gaps
 }

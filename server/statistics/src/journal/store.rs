@@ -9,9 +9,9 @@
 //! the disk, and a node whose file fails still knows the recent past.
 
 use super::coverage::Coverage;
-use super::pace::Pace;
-use super::row::{Row, Segment, Sum, decode_or_default, decode_start, encode};
+use super::row::{Row, Segment, decode};
 use super::tier::Tier;
+use super::timeline::Timeline;
 use crate::places::Configured;
 use leasehold_node::{
     JournalFault, JournalFile, JournalKey, JournalRows, JournalVisitor, REPORT_BYTES_MAX,
@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::ops::{ControlFlow, Range};
 
-/// The most unsaved segments in memory. Three busy nodes make this many in two hours.
+/// The most unsaved segments in memory. Three nodes make this many in two hours.
 pub(super) const UNSAVED_MAX: usize = 4_320;
 /// The most bytes of unsaved segments. A flood of events makes segments large, and they must not
 /// fill the memory of a small node.
@@ -34,10 +34,11 @@ const ANSWER_BYTES_MAX: usize = REPORT_BYTES_MAX / 4;
 /// The key of the row that holds the [`Contents`].
 pub(super) const CONTENTS: JournalKey = (0, 0, 0, 0);
 
-/// The file's table of contents. It is stored with postcard, so do not reorder its fields.
+/// The file's table of contents.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Contents {
     pub(crate) coverage: Coverage,
+    pub(crate) timeline: Timeline,
     /// For each tier (the rows of a minute, a quarter of an hour and two hours), the time before
     /// which its rows have been deleted.
     pub(crate) floors_ms: [u64; Tier::ALL.len()],
@@ -55,15 +56,10 @@ pub(crate) struct Store {
 struct State {
     /// Oldest first.
     unsaved: Vec<Segment>,
-    /// The segments in the file and in `unsaved`.
-    coverage: Coverage,
-    /// The segments before this time are deleted.
-    floor_ms: u64,
+    /// The contents of the file and of `unsaved`.
+    contents: Contents,
     /// Whether a reader has found the file damaged. The writer then replaces the file.
     is_damaged: bool,
-    /// On a node without other members, the date of the last command before this start. It is kept
-    /// until the file is open, for [`Store::mark_unsaved_time`].
-    led_ms: Option<u64>,
 }
 
 /// A consistent view of the file and the segments in memory.
@@ -77,22 +73,17 @@ pub(crate) struct View<'a> {
 
 impl Contents {
     pub(super) fn read(rows: &JournalRows) -> Result<Self, JournalFault> {
-        let mut contents = Self::default();
-        rows.visit(CONTENTS..Tier::Minute.keys(0..0).start, &mut |_, bytes| {
-            let pace_bytes;
-            (contents, pace_bytes) = decode_start(bytes)?;
-            let paces: Vec<Pace> = decode_or_default(pace_bytes)?;
-            contents.coverage.paces_mut().zip(paces).for_each(|(own, pace)| *own = pace);
-            Ok(ControlFlow::Break(()))
-        })?;
-        Ok(contents)
+        rows.get(CONTENTS)?.map_or(Ok(Self::default()), |bytes| decode(&bytes))
     }
 
-    /// Encodes the contents, and appends each span's pace (when the next segment was due). A file
-    /// from before release 0.8.0 has no paces.
-    pub(super) fn encode(&self) -> Vec<u8> {
-        let paces = Vec::from_iter(self.coverage.spans().iter().map(|span| span.pace));
-        [encode(self), encode(&paces)].concat()
+    /// Adds a segment, unless some of its time is on record already. Returns whether it was added.
+    pub(super) fn add(&mut self, segment: &Segment) -> bool {
+        let is_new = self.coverage.is_new(&segment.span);
+        if is_new {
+            self.coverage.add(segment.span);
+            self.timeline.add(&segment.events);
+        }
+        is_new
     }
 }
 
@@ -109,18 +100,17 @@ impl Store {
         *self.configured.lock() = configured;
     }
 
-    pub(crate) fn coverage(&self) -> Coverage {
-        self.state.lock().coverage.clone()
+    pub(crate) fn contents(&self) -> Contents {
+        self.state.lock().contents.clone()
     }
 
     /// Queues a segment for saving, unless some of its time is on record already. Returns whether
     /// it was queued. If too much is unsaved, the oldest segments are dropped.
     pub(crate) fn add(&self, segment: Segment) -> bool {
-        let State { unsaved, coverage, .. } = &mut *self.state.lock();
-        if !coverage.is_new(&segment.span) {
+        let State { unsaved, contents, .. } = &mut *self.state.lock();
+        if !contents.add(&segment) {
             return false;
         }
-        coverage.add(segment.span);
         unsaved
             .insert(unsaved.partition_point(|it| it.span.from_ms <= segment.span.from_ms), segment);
         let mut bytes: usize = unsaved.iter().map(|segment| segment.bytes.len()).sum();
@@ -136,26 +126,11 @@ impl Store {
         self.state.lock().unsaved.clone()
     }
 
-    /// Takes note of the file's new `contents`, and drops the segments from memory that it covers.
-    pub(super) fn saved(&self, contents: &Contents) {
-        let State { unsaved, coverage, floor_ms, .. } = &mut *self.state.lock();
-        *coverage = contents.coverage.clone();
-        *floor_ms = contents.floors_ms[Tier::Minute.index()];
-        unsaved.retain(|segment| coverage.is_new(&segment.span));
-        unsaved.iter().for_each(|segment| coverage.add(segment.span));
-    }
-
-    pub(crate) fn set_led_ms(&self, led_ms: u64) {
-        self.state.lock().led_ms = Some(led_ms);
-    }
-
-    /// If the Raft log shows that this node served well after the end of its journal, marks that
-    /// time as a gap in the record. Otherwise it would be listed as an outage.
-    pub(super) fn mark_unsaved_time(&self) {
-        let Some(led_ms) = self.state.lock().led_ms.take() else { return };
-        for span in self.coverage().around_unsaved(led_ms).into_iter().flatten() {
-            self.add(Sum::default().segment(span, &self.configured()));
-        }
+    /// Takes note of the file's new contents, and drops the segments from memory that it covers.
+    pub(super) fn saved(&self, of_file: &Contents) {
+        let State { unsaved, contents, .. } = &mut *self.state.lock();
+        contents.clone_from(of_file);
+        unsaved.retain(|segment| contents.add(segment));
     }
 
     pub(super) fn take_damage(&self) -> bool {
@@ -187,8 +162,8 @@ impl Store {
     /// into one response.
     pub(crate) fn missing_in(&self, theirs: &Coverage) -> Vec<Vec<u8>> {
         let mut theirs = theirs.clone();
-        theirs.settle(self.state.lock().floor_ms);
-        if self.state.lock().coverage.missing_in(&theirs).is_empty() {
+        theirs.settle(self.state.lock().contents.floors_ms[Tier::Minute.index()]);
+        if self.state.lock().contents.coverage.missing_in(&theirs).is_empty() {
             return Vec::new();
         }
         let found = self.read(&[], |view| {
@@ -217,13 +192,7 @@ impl Store {
 
 impl<'a> View<'a> {
     fn new(rows: Option<&'a JournalRows>, mut contents: Contents, more: &[Segment]) -> Self {
-        let mut segments = Vec::new();
-        for segment in more {
-            if contents.coverage.is_new(&segment.span) {
-                contents.coverage.add(segment.span);
-                segments.push(segment.clone());
-            }
-        }
+        let segments = more.iter().filter(|segment| contents.add(segment)).cloned().collect();
         Self { rows, segments, contents }
     }
 
@@ -247,7 +216,7 @@ impl<'a> View<'a> {
         times_ms: Range<u64>,
         visit: &mut JournalVisitor<'_>,
     ) -> Result<(), JournalFault> {
-        for Segment { span, bytes } in &self.segments {
+        for Segment { span, bytes, .. } in &self.segments {
             let key = Tier::key_of_segment(span.run, span.from_ms);
             if times_ms.contains(&span.from_ms) && visit(key, bytes)?.is_break() {
                 return Ok(());

@@ -2,12 +2,13 @@
 
 use super::counts::SPELLS_MAX;
 use super::coverage::Role;
-use super::entry::{Entry, Kind, NO_LEADER, Names};
+use super::entry::{Entry, Event, NO_LEADER, Names};
 use super::list;
 use super::period::{Grid, Round};
 use super::row::Segment;
-use super::testing::{Member, acquire, denial, refuse, timings};
+use super::testing::{Member, acquire, concern, denial, refusal, refuse, timings};
 use super::tier::MINUTE_MS;
+use super::timeline::What;
 use super::{Filter, Period};
 use crate::{Cause, Subject};
 use leasehold_core::{ClientId, Principal, ResourceName, Scope, Token};
@@ -43,17 +44,18 @@ fn of_kind(journal: &Journal, kind: JournalKind) -> Vec<&JournalEntry> {
 
 /// Floods, single refusals and stale holders of a few jobs, each in a domain of its own.
 fn troubles(random: &mut fastrand::Rng, night_ms: u64) -> Vec<Entry> {
-    let kinds = [Kind::Refusal(RefusalKind::Policy), Kind::StaleHolder, Kind::Expiry];
+    let stale = Event::StaleUse { attempt: "renewal".into(), ended: None };
+    let kinds = [refusal(RefusalKind::Policy, ""), stale, Event::Expiry];
     let mut events = Vec::new();
     for _ in 0..random.u64(10..80) {
         let job = random.usize(0..4);
-        let kind = kinds[random.usize(..kinds.len())];
+        let kind = &kinds[random.usize(..kinds.len())];
         let mut at_ms = random.u64(..night_ms - 20 * MINUTE_MS);
         for _ in 0..[1, 3, 100][random.usize(..3)] {
             // Two of the jobs have new names each time.
             let id = if job.is_multiple_of(2) { 0 } else { random.u32(..) };
             let event = denial(&format!("{}/{id}", ["w", "x", "y", "z"][job]), "job", at_ms);
-            events.push(Entry { kind, token: Some(job as u64), ..event });
+            events.push(Entry { event: kind.clone(), token: Some(job as u64), ..event });
             at_ms += random.u64(..4_000);
         }
     }
@@ -89,7 +91,7 @@ fn in_every_period_counts_add_up_and_no_entry_spans_a_calm() {
 
             for entry in entries.filter(|entry| !entry.scattered) {
                 let like = events.iter().filter(|event| {
-                    event.kind.listed("") == entry.kind
+                    event.event.kind() == entry.kind
                         && event.domain() == entry.domain.as_deref()
                         && (entry.at.0..=entry.until.0).contains(&event.at_ms)
                 });
@@ -146,6 +148,8 @@ fn a_crash_is_dated_within_8_s_and_alike_in_every_period() {
             let mut now_ms = 0;
             while now_ms < night_ms - 6 * MINUTE_MS {
                 let node = member(id, now_ms);
+                reader.store.unsaved().into_iter().for_each(|it| _ = node.store.add(it));
+                node.record_crashes();
                 node.recorder.elected(now_ms + 1);
                 let crashed_ms = now_ms + random.u64(2_000..5 * MINUTE_MS);
                 serve(&node, now_ms + 10..crashed_ms);
@@ -154,7 +158,8 @@ fn a_crash_is_dated_within_8_s_and_alike_in_every_period() {
                 now_ms = crashed_ms + random.u64(100..50_000);
             }
             // The node stays dead, and is removed.
-            reader.recorder.note(Entry::of_silence(id, now_ms));
+            let silence = reader.store.contents().coverage.silence(id);
+            reader.recorder.add_to_timeline(silence.as_slice());
         }
         reader.recorder.tick(night_ms, None);
         reader.writer.save().expect("it is saved");
@@ -235,137 +240,17 @@ fn old_segments_are_joined_and_a_member_that_was_away_still_gets_each_request_on
 }
 
 #[test]
-fn a_freeze_of_the_followers_or_of_all_nodes_is_an_outage_and_of_one_follower_none() {
-    let outages = |leader_is: &dyn Fn(&Member)| {
-        let [leader, follower] = [1, 2].map(|id| member(id, 0));
-        follower.recorder.take_role(Role::FollowerOf(1), 0);
-        follower.recorder.expect_tick(Some(20_000));
-        follower.recorder.take_role(Role::FollowerOf(1), 32_000);
-        follower.recorder.stop(40_000);
-        offer(&follower, &leader);
-        leader_is(&leader);
-        leader.recorder.take_role(Role::Leader, 32_000);
-        let journal = leader.list(Period::Last(HOUR_MS), 40_000, &all());
-        let outages = of_kind(&journal, JournalKind::Outage);
-        Vec::from_iter(outages.iter().map(|it| (it.at.0 / 1_000, it.until.0 / 1_000)))
-    };
-    assert_eq!(outages(&|leader| leader.recorder.take_role(Role::Leaderless, 22_000)), [(22, 32)]);
-    assert_eq!(outages(&|leader| leader.recorder.expect_tick(Some(20_000))), [(20, 32)]);
-    assert_eq!(outages(&|_| ()), []);
-}
-
-#[test]
-fn an_outage_names_its_freeze_in_every_period_and_blames_no_earlier_crash() {
-    let [leader, crashed, frozen] = [1, 2, 3].map(|id| member(id, 0));
-    for follower in [&crashed, &frozen] {
-        follower.recorder.take_role(Role::FollowerOf(1), 0);
-    }
-    serve(&crashed, 0..10_000);
-    let thawed_ms = 4 * MINUTE_MS + 2_000;
-    frozen.recorder.expect_tick(Some(40_000));
-    leader.recorder.take_role(Role::Leaderless, 41_000);
-    (1..=4).for_each(|minute| leader.recorder.tick(minute * MINUTE_MS, None));
-    frozen.recorder.take_role(Role::Leaderless, thawed_ms);
-    frozen.recorder.tick(thawed_ms, None);
-    leader.recorder.take_role(Role::Leader, thawed_ms + 500);
-    // The second outage begins just after the thaw, and has nothing to do with the freeze.
-    leader.recorder.take_role(Role::Leaderless, thawed_ms + 1_000);
-    leader.recorder.take_role(Role::Leader, thawed_ms + 4_000);
-    frozen.recorder.stop(thawed_ms + 5_000);
-    for node in [&crashed, &frozen, &member(2, thawed_ms + 5_000)] {
-        offer(node, &leader);
-    }
-
-    let details_in = |minutes: Range<u64>| {
-        let period = between(minutes.start * MINUTE_MS..minutes.end * MINUTE_MS);
-        let journal = leader.list(period, thawed_ms + 6_000, &all());
-        assert!(journal.gaps.iter().all(|gap| gap.node == Some(2)), "{:?}", journal.gaps);
-        let outages = of_kind(&journal, JournalKind::Outage);
-        Vec::from_iter(outages.iter().filter_map(|outage| outage.detail.clone()))
-    };
-    let first = "Node 3 froze. Node 2 had dropped out earlier.";
-    assert_eq!(details_in(0..5), ["Node 2 had dropped out earlier.", first]);
-    assert_eq!(details_in(2..3), [first]);
-}
-
-#[test]
 fn a_concern_that_several_nodes_had_keeps_the_last_text() {
     let node = member(1, 0);
     for (id, seconds, detail) in [(1, 1..10, "early"), (2, 5..20, "late")] {
-        let names = Names::Of { resource: None, client: None, node: Some(id) };
         for second in seconds {
-            let seen = Entry::new(Kind::Concern, names.clone(), second * 1_000);
-            node.recorder.note(Entry { reason: "expiries".into(), detail: detail.into(), ..seen });
+            let seen = Entry::new(concern("expiries", Some(id)), Names::NONE, second * 1_000);
+            node.recorder.note(Entry { detail: detail.into(), ..seen });
         }
     }
     let journal = node.list(Period::Last(HOUR_MS), 30_000, &all());
     let [concern] = of_kind(&journal, JournalKind::Concern)[..] else { panic!("{journal:?}") };
     assert_eq!((concern.until, concern.detail.as_deref()), (Time(19_000), Some("late")));
-}
-
-#[test]
-fn a_length_is_only_a_lower_bound_after_a_crash_and_at_the_edge_of_a_period() {
-    let [crashed, stopped] = [0, 2 * MINUTE_MS].map(|now_ms| member(1, now_ms));
-    serve(&crashed, 0..20_000);
-    for second in 150..200 {
-        stopped.recorder.tick(second * 1_000, None);
-        stopped.recorder.note(Entry::of_silence(2, second * 1_000));
-    }
-    stopped.recorder.stop(210_000);
-    let node = member(1, 5 * MINUTE_MS);
-    offer(&crashed, &node);
-    offer(&stopped, &node);
-    let bounds = |kind, minutes: Range<u64>| {
-        let period = between(minutes.start * MINUTE_MS..minutes.end * MINUTE_MS);
-        let journal = node.list(period, 5 * MINUTE_MS + 10, &all());
-        Vec::from_iter(of_kind(&journal, kind).iter().map(|entry| entry.at_least))
-    };
-    assert_eq!(bounds(JournalKind::Outage, 0..6), [false, true]);
-    let concern_in = |minutes| bounds(JournalKind::Concern, minutes);
-    assert_eq!([0..6, 2..3, 3..4].map(concern_in), [[false], [true], [true]]);
-}
-
-#[test]
-fn a_concern_that_is_found_by_a_passing_name_has_only_a_lower_bound() {
-    let node = member(1, 0);
-    for second in 10..150 {
-        node.recorder.tick(second * 1_000, None);
-        let lock = if second < 60 { "pay/early" } else { "pay/late" };
-        node.recorder.note(Entry { kind: Kind::Concern, ..denial(lock, "job", second * 1_000) });
-    }
-    let concern = |resource| {
-        let journal = node.list(Period::Last(HOUR_MS), 200_000, &Filter { resource, ..all() });
-        let [it] = of_kind(&journal, JournalKind::Concern)[..] else { panic!("{journal:?}") };
-        (it.at.0 / 1_000..it.until.0 / 1_000, it.at_least)
-    };
-    assert_eq!(concern(None), (10..149, false));
-    assert_eq!(concern(ResourceName::parse("pay/early").ok()), (10..59, true));
-}
-
-#[test]
-fn an_outage_is_only_a_lower_bound_if_the_leader_had_to_notice_that_it_was_alone() {
-    let outage_after = |lose_follower: fn(&Member)| {
-        let [leader, follower] = [1, 2].map(|node| member(node, 0));
-        follower.recorder.take_role(Role::FollowerOf(1), 0);
-        lose_follower(&follower);
-        leader.recorder.take_role(Role::Leaderless, 22_000);
-        leader.recorder.take_role(Role::Leader, 40_000);
-        offer(&follower, &leader);
-        offer(&member(2, 46_000), &leader);
-        let journal = leader.list(Period::Last(HOUR_MS), 50_000, &all());
-        let [outage] = of_kind(&journal, JournalKind::Outage)[..] else { panic!("{journal:?}") };
-        (outage.at_least, outage.detail.clone().unwrap_or_default())
-    };
-    let just_before = outage_after(|follower| follower.recorder.stop(20_000));
-    assert_eq!(just_before, (true, "Node 2 shut down.".to_owned()));
-    let long_before = outage_after(|follower| follower.recorder.stop(10_000));
-    assert_eq!(long_before, (false, "Node 2 had shut down earlier.".to_owned()));
-    let frozen = outage_after(|follower| {
-        follower.recorder.expect_tick(Some(20_000));
-        follower.recorder.tick(39_000, None);
-        follower.recorder.stop(45_000);
-    });
-    assert_eq!(frozen, (true, "Node 2 froze.".to_owned()));
 }
 
 #[test]
@@ -392,7 +277,7 @@ fn a_flood_has_its_whole_count_also_for_a_reader_who_names_its_client_or_lock() 
 fn a_search_tells_a_team_nothing_about_the_names_of_another() {
     let node = member(1, 0);
     (0..100).for_each(|number| node.recorder.note(denial(&format!("pay/{number}"), "job", 1)));
-    node.recorder.note(Entry { kind: Kind::Expiry, ..denial("hr/merger", "lawyer", 1) });
+    node.recorder.note(Entry { event: Event::Expiry, ..denial("hr/merger", "lawyer", 1) });
     let search = |text: &str| {
         let team = Filter::new(Scope::of(["pay/".to_owned()]), 50);
         let filter = Filter { search: Some(text.to_owned()), ..team };
@@ -407,7 +292,7 @@ fn a_search_tells_a_team_nothing_about_the_names_of_another() {
 fn two_standstills_with_a_moment_of_service_between_them_are_two_outages() {
     let node = member(1, 0);
     for time_ms in [10_000..15_000, 10_001..16_000, 17_000..23_000] {
-        node.recorder.note(Entry::of_standstill(1, time_ms));
+        node.recorder.add_to_timeline(&[What::Standstill(1).during(time_ms)]);
     }
     let journal = node.list(Period::Last(HOUR_MS), 30_000, &all());
     let outages = of_kind(&journal, JournalKind::Outage);
@@ -416,27 +301,12 @@ fn two_standstills_with_a_moment_of_service_between_them_are_two_outages() {
 }
 
 #[test]
-fn an_outage_is_not_blamed_on_a_node_that_may_have_crashed_after_it() {
-    let [leader, follower] = [1, 2].map(|node| member(node, 0));
-    for node in [&leader, &follower] {
-        node.recorder.take_role(Role::Leaderless, 10_000);
-    }
-    follower.recorder.take_role(Role::FollowerOf(1), 19_990);
-    leader.recorder.take_role(Role::Leader, 20_000);
-    offer(&follower, &leader);
-    offer(&member(2, 40_000), &leader);
-    let journal = leader.list(Period::Last(HOUR_MS), 50_000, &all());
-    let [outage] = of_kind(&journal, JournalKind::Outage)[..] else { panic!("{journal:?}") };
-    assert_eq!(outage.detail, None);
-}
-
-#[test]
 fn a_long_stall_of_the_disk_has_its_whole_length_in_each_of_its_minutes() {
     let node = member(1, 0);
     for now_ms in (1_000..20 * MINUTE_MS).step_by(1_000) {
         node.recorder.tick(now_ms, None);
         if (15_000..=10 * MINUTE_MS).contains(&now_ms) {
-            node.recorder.note(Entry::of_standstill(1, 10_000..now_ms));
+            node.recorder.add_to_timeline(&[What::Standstill(1).during(10_000..now_ms)]);
         }
     }
     for minutes in [0..20, 0..1, 4..5, 9..10] {
@@ -445,30 +315,6 @@ fn a_long_stall_of_the_disk_has_its_whole_length_in_each_of_its_minutes() {
         let [outage] = of_kind(&journal, JournalKind::Outage)[..] else { panic!("{journal:?}") };
         assert_eq!(outage.at.0..outage.until.0, 10_000..10 * MINUTE_MS, "{minutes:?}");
     }
-}
-
-#[test]
-fn the_freeze_of_a_lone_node_is_in_each_of_its_minutes_if_it_is_noted_before_a_tick() {
-    let node = member(1, 0);
-    node.recorder.tick(30_000, None);
-    let thawed_ms = 10 * MINUTE_MS + 30_000;
-    node.recorder.clock.set(thawed_ms);
-    node.recorder.note_and_seal(Entry::of_standstill(1, 30_000..thawed_ms));
-    let journal = node.list(between(4 * MINUTE_MS..5 * MINUTE_MS), thawed_ms + 1_000, &all());
-    let [outage] = of_kind(&journal, JournalKind::Outage)[..] else { panic!("{journal:?}") };
-    assert_eq!(outage.at.0..outage.until.0, 30_000..thawed_ms);
-}
-
-#[test]
-fn a_standstill_outlives_a_crash_just_after_it() {
-    let crashed = member(1, 0);
-    crashed.recorder.tick(6_000, None);
-    crashed.recorder.note_and_seal(Entry::of_standstill(1, 500..6_000));
-    let back = member(1, 7_000);
-    offer(&crashed, &back);
-    let journal = back.list(Period::Last(HOUR_MS), 10_000, &all());
-    let [outage] = of_kind(&journal, JournalKind::Outage)[..] else { panic!("{journal:?}") };
-    assert_eq!(outage.at.0..outage.until.0, 500..6_000);
 }
 
 #[test]
@@ -490,8 +336,11 @@ fn a_standstill_and_the_election_after_it_are_one_outage_in_every_period() {
             let leads = now_ms < stepped_down_ms || second >= 66;
             node.recorder.take_role(if leads { Role::Leader } else { Role::Leaderless }, now_ms);
             node.recorder.tick(now_ms, None);
+            if second == 66 {
+                node.record_outages(&[&node], 1, now_ms);
+            }
             if (55_000..=stepped_down_ms).contains(&now_ms) {
-                node.recorder.note(Entry::of_standstill(1, 50_000..now_ms));
+                node.recorder.add_to_timeline(&[What::Standstill(1).during(50_000..now_ms)]);
             }
         }
         for minutes in [0..2, 0..1, 1..2] {
@@ -503,21 +352,6 @@ fn a_standstill_and_the_election_after_it_are_one_outage_in_every_period() {
             assert_eq!((outage.at.0, outage.until.0), (50_000, 66_000), "{minutes:?}");
         }
     }
-}
-
-#[test]
-fn the_crash_of_a_removed_node_stays_listed_after_much_other_trouble() {
-    let files = tempfile::tempdir().expect("a directory");
-    let mut reader = Member::start(9, files.path(), BUDGET, 0);
-    offer(&member(1, 0), &reader);
-    reader.recorder.note(Entry::of_silence(1, 3_000));
-    for at_ms in (10_000..HOUR_MS).step_by(10_000) {
-        reader.recorder.tick(at_ms, None);
-        reader.recorder.note(Entry::of_silence(2, at_ms));
-    }
-    reader.writer.save().expect("it is saved");
-    let journal = reader.list(Period::Last(2 * HOUR_MS), HOUR_MS, &all());
-    assert_eq!(of_kind(&journal, JournalKind::Crash).len(), 1);
 }
 
 #[test]
@@ -553,29 +387,11 @@ fn a_full_answer_still_counts_each_flood_for_its_job() {
 }
 
 #[test]
-fn an_idle_node_seals_each_minute_and_at_once_with_its_first_request() {
-    let node = member(1, 0);
-    let idle_for = |seconds: Range<u64>| {
-        let before = node.recorder.unoffered().len();
-        for second in seconds {
-            node.recorder.note(Entry::of_silence(2, second * 1_000));
-            node.recorder.tick(second * 1_000, None);
-        }
-        node.recorder.unoffered().len() - before
-    };
-    idle_for(0..61);
-    assert_eq!(idle_for(61..661), 10);
-    acquire(&node.recorder, "pay", 1_000);
-    assert_eq!(idle_for(661..662), 1);
-    assert_eq!(idle_for(662..722), 12);
-}
-
-#[test]
 fn a_late_release_gets_its_client_also_on_an_idle_node_and_at_the_end_of_a_minute() {
     for late_ms in [2 * MINUTE_MS + 100, 3 * MINUTE_MS - 100] {
         let node = member(1, 0);
         node.recorder.tick(2 * MINUTE_MS, None);
-        let names = Names::Of { resource: None, client: None, node: None };
+        let names = Names::NONE;
         node.recorder.note(Entry { token: Some(7), names, ..denial("pay/1", "job", late_ms) });
         node.recorder.tick(late_ms + 200, None);
         node.recorder.name_client(Token(7), &ClientId::parse("job").expect("a name"));
@@ -599,7 +415,7 @@ fn a_removed_node_leaves_its_events_and_neither_a_crash_nor_a_gap() {
 
     // The removal was refused, and the node has crashed since.
     let seen = reader.read(Period::Last(HOUR_MS), 50_000, |view, _, round| {
-        let round = Round { missing_nodes: vec![1], ..round.clone() };
+        let round = Round { missing_nodes: vec![1], silent_nodes: vec![1], ..round.clone() };
         let grid = Grid::of(Period::Last(HOUR_MS), view, &round, 50_000).expect("it is kept");
         list::events(view, &grid, &round, &all(), &[JournalKind::Crash])
     });
@@ -612,13 +428,13 @@ fn an_outage_counts_its_own_refusals_in_every_tier() {
     let mut node = Member::start(1, files.path(), BUDGET, 0);
     let refuse_at = |second: u64| {
         let event = denial("pay/1", "job", second * 1_000);
-        let kind = Kind::Refusal(RefusalKind::Unavailable);
         node.recorder.tick(event.at_ms, None);
-        node.recorder.note(Entry { kind, reason: NO_LEADER.into(), ..event });
+        node.recorder.note(Entry { event: refusal(RefusalKind::Unavailable, NO_LEADER), ..event });
     };
     node.recorder.take_role(Role::Leaderless, 10_000);
     (11..41).step_by(5).for_each(refuse_at);
     node.recorder.take_role(Role::Leader, 41_000);
+    node.record_outages(&[&node], 1, 41_000);
     (100..105).for_each(refuse_at);
     node.recorder.tick(2 * MINUTE_MS, None);
     node.writer.save().expect("it is saved");
@@ -664,4 +480,55 @@ fn refusals_fold_only_with_those_of_their_operation_and_principal() {
         (Some(JournalOperation::Renew), None, 20),
     ];
     assert_eq!(seen, expected);
+}
+
+#[test]
+fn a_concern_is_only_a_lower_bound_at_the_edge_of_a_period() {
+    let node = member(1, 0);
+    for now_ms in (150_000..200_000).step_by(1_000) {
+        node.recorder.tick(now_ms, None);
+        node.recorder.note(Entry::new(Event::Silence { member: 2 }, Names::NONE, now_ms));
+    }
+    let is_bound_in = |minutes: Range<u64>| {
+        let period = between(minutes.start * MINUTE_MS..minutes.end * MINUTE_MS);
+        of_kind(&node.list(period, 5 * MINUTE_MS, &all()), JournalKind::Concern)[0].at_least
+    };
+    assert_eq!([0..6, 2..3, 3..4].map(is_bound_in), [false, true, true]);
+}
+
+#[test]
+fn nothing_folds_across_an_outage_in_any_tier_and_an_expiry_tells_of_it() {
+    let files = tempfile::tempdir().expect("a directory");
+    let mut node = Member::start(1, files.path(), BUDGET, 0);
+    let flood = |node: &Member, at_ms| {
+        node.recorder.tick(at_ms, None);
+        (0..100).for_each(|id| node.recorder.note(denial(&format!("pay/{id}"), "shop", at_ms)));
+        let expiry = denial("pay/held", "shop", at_ms);
+        node.recorder.note(Entry { event: Event::Expiry, took_ms: Some(50_000), ..expiry });
+    };
+    flood(&node, 55_000);
+    node.recorder.take_role(Role::Leaderless, 60_000);
+    node.recorder.take_role(Role::Leader, 90_000);
+    node.record_outages(&[&node], 1, 90_000);
+    flood(&node, 100_000);
+    node.recorder.tick(2 * MINUTE_MS, None);
+    node.writer.save().expect("it is saved");
+    for hours in [1, 24, 48] {
+        let journal = node.list(between(0..hours * HOUR_MS), 50 * HOUR_MS, &all());
+        let denials = of_kind(&journal, JournalKind::Denial);
+        assert!(denials.iter().all(|it| it.at == it.until), "{hours} h: {denials:#?}");
+        let expiries = of_kind(&journal, JournalKind::Expiry);
+        assert_eq!(Vec::from_iter(expiries.iter().map(|it| it.extended)), [true, false]);
+    }
+}
+
+#[test]
+fn a_member_that_only_keeps_another_format_has_not_gone_silent() {
+    let [other, reader] = [1, 2].map(|id| member(id, 0));
+    offer(&other, &reader);
+    let seen = reader.read(Period::Last(HOUR_MS), 50_000, |view, grid, round| {
+        let round = Round { missing_nodes: vec![1], ..round.clone() };
+        list::events(view, &grid, &round, &all(), &[JournalKind::Crash, JournalKind::Outage])
+    });
+    assert_eq!(seen.map(|journal| journal.entries), Ok(Vec::new()));
 }

@@ -1,7 +1,8 @@
 //! Test support: entries, and nodes on given clocks that share no more than their bytes.
 
+use super::absence::{Absence, absences, outages};
 use super::coverage::Role;
-use super::entry::{Entry, Kind, Names};
+use super::entry::{Entry, Event, Names};
 use super::filter::Filter;
 use super::list;
 use super::period::{Forgotten, Grid, Period, Round};
@@ -24,7 +25,15 @@ use std::time::Duration;
 pub(crate) fn denial(resource: &str, client: &str, at_ms: u64) -> Entry {
     let resource = ResourceName::parse(resource).expect("a name");
     let client = ClientId::parse(client).expect("a name");
-    Entry::new(Kind::Refusal(RefusalKind::Policy), Names::of(&resource, &client), at_ms)
+    Entry::new(refusal(RefusalKind::Policy, ""), Names::of(&resource, &client), at_ms)
+}
+
+pub(crate) fn refusal(kind: RefusalKind, reason: &'static str) -> Event {
+    Event::Refusal { kind, reason: reason.into(), code: "".into(), operation: None, rule: None }
+}
+
+pub(crate) fn concern(code: &'static str, node: Option<u64>) -> Event {
+    Event::Concern { code: code.into(), node, domain: None, binding: None }
 }
 
 pub(crate) fn timings() -> Selection {
@@ -61,18 +70,46 @@ pub(crate) struct Member {
 
 impl Member {
     pub(crate) fn start(node: u64, dir: &Path, max_bytes: u64, now_ms: u64) -> Self {
+        let member = Self::without_leader(node, dir, max_bytes, now_ms);
+        member.recorder.take_role(Role::Leader, now_ms);
+        member
+    }
+
+    fn without_leader(node: u64, dir: &Path, max_bytes: u64, now_ms: u64) -> Self {
         let store = Arc::new(Store::new(JournalFile::new(dir, max_bytes)));
         let metrics = Operations::new(&prometheus::Registry::new()).expect("new names");
         let recorder = Recorder::new(node, now_ms, metrics, Arc::clone(&store));
-        recorder.take_role(Role::Leader, now_ms);
         Self { writer: Writer::new(Arc::clone(&store)), store, recorder }
+    }
+
+    /// The next run of this node, with all that this one has sealed, and without a leader.
+    pub(crate) fn restart(&self, now_ms: u64) -> Self {
+        let node = self.recorder.run().node;
+        let next = Self::without_leader(node, "/nonexistent".as_ref(), 64 << 20, now_ms);
+        self.store.unsaved().into_iter().for_each(|segment| _ = next.store.add(segment));
+        next
+    }
+
+    fn absences(&self, now_ms: u64) -> Vec<Absence> {
+        absences(&self.store.contents().coverage, self.recorder.run(), 0, now_ms)
+    }
+
+    /// Does what a new leader does with the answers of these members.
+    pub(crate) fn record_outages(&self, answering: &[&Self], voters: usize, now_ms: u64) {
+        let told = Vec::from_iter(answering.iter().flat_map(|member| member.absences(now_ms)));
+        self.recorder.add_to_timeline(&outages(&told, voters, answering.len() == voters));
+    }
+
+    pub(crate) fn record_crashes(&self) {
+        let coverage = self.store.contents().coverage;
+        self.recorder.add_to_timeline(&coverage.unclean_ends(self.recorder.run(), 0));
     }
 
     /// Takes all that it lacks of another member's segments.
     pub(crate) fn catch_up(&mut self, other: &Self) {
         self.writer.save().expect("it is saved");
         loop {
-            let missing = other.store.missing_in(&self.store.coverage());
+            let missing = other.store.missing_in(&self.store.contents().coverage);
             if missing.is_empty() {
                 return;
             }
@@ -91,6 +128,7 @@ impl Member {
     ) -> Result<T, Forgotten> {
         let mut round = Round::default();
         round.drafts.push(self.recorder.draft(now_ms));
+        round.absences = self.absences(now_ms);
         let read =
             self.store.read(&round.drafts, |view| match Grid::of(period, view, &round, now_ms) {
                 Ok(grid) => look(view, grid, &round).map(Ok),

@@ -1,12 +1,12 @@
 //! What the journal keeps across crashes, copies and damage, and whom it shows what.
 
 use super::coverage::Role;
-use super::entry::{Entry, Kind, NO_LEADER, Names};
-use super::pace::Pace;
-use super::row::{Row, Segment, decode, encode};
+use super::entry::{Entry, NO_LEADER, Names};
+use super::row::Segment;
 use super::store::UNSAVED_MAX;
-use super::testing::{Member, acquire, denial, timings};
+use super::testing::{Member, acquire, concern, denial, timings};
 use super::tier::MINUTE_MS;
+use super::timeline::What;
 use super::{Filter, Period};
 use leasehold_core::Scope;
 use leasehold_wire::api::{JournalKind, Time};
@@ -65,6 +65,7 @@ fn an_orderly_restart_loses_nothing() {
 
     let mut after = Member::start(1, files.path(), BUDGET, HOUR_MS);
     after.writer.save().expect("it is saved");
+    after.record_outages(&[&after], 1, HOUR_MS);
     let journal = after.list(Period::Last(2 * HOUR_MS), HOUR_MS + 10, &all());
     let kinds: Vec<_> = journal.entries.iter().map(|entry| entry.kind).collect();
     assert_eq!(
@@ -110,7 +111,7 @@ fn a_damaged_file_is_replaced_and_filled_from_a_member() {
         let mut member = Member::start(2, other.path(), BUDGET, 0);
         member.catch_up(&before);
         drop(before);
-        let path = own.path().join("journal.redb");
+        let path = own.path().join("journal-2.redb");
         let mut bytes = std::fs::read(&path).expect("it is there");
         damage(&mut bytes);
         std::fs::write(&path, bytes).expect("it is written");
@@ -165,11 +166,11 @@ fn a_node_without_a_leader_is_an_outage_only_if_no_node_led() {
     let member = Member::start(1, files.path(), BUDGET, 0);
     member.recorder.take_role(Role::Leaderless, 20_000);
     member.recorder.take_role(Role::Leader, 50_000);
+    member.record_outages(&[&member], 1, 50_000);
     for (node, seconds) in [(2, 3..8), (3, 4..10), (3, 15..17), (1, 21..51), (2, 19..50)] {
         for second in seconds {
-            let names = Names::Of { resource: None, client: None, node: Some(node) };
-            let entry = Entry::new(Kind::Concern, names, second * 1_000);
-            member.recorder.note(Entry { reason: NO_LEADER.into(), ..entry });
+            let event = concern(NO_LEADER, Some(node));
+            member.recorder.note(Entry::new(event, Names::NONE, second * 1_000));
         }
     }
     let journal = member.list(Period::Last(HOUR_MS), 55_000, &all());
@@ -187,8 +188,8 @@ fn a_standstill_is_one_outage_for_every_reader_and_in_every_period_that_it_touch
     let time_ms = 50_000..10 * MINUTE_MS + 5_000;
     member.recorder.tick(time_ms.start, None);
     member.recorder.tick(time_ms.end, None);
-    member.recorder.note(Entry::of_standstill(1, time_ms.start..time_ms.end - 1_000));
-    member.recorder.note(Entry::of_standstill(1, time_ms.clone()));
+    member.recorder.add_to_timeline(&[What::Standstill(1).during(time_ms.start..time_ms.end - 1_000)]);
+    member.recorder.add_to_timeline(&[What::Standstill(1).during(time_ms.clone())]);
 
     let mut of_team = Filter::new(Scope::of(["pay/".to_owned()]), 100);
     of_team.domain = Some("pay".into());
@@ -207,7 +208,8 @@ fn a_standstill_that_turns_into_a_time_without_a_leader_is_one_outage() {
     let member = Member::start(1, files.path(), BUDGET, 0);
     member.recorder.take_role(Role::Leaderless, 12_000);
     member.recorder.take_role(Role::Leader, 17_000);
-    member.recorder.note(Entry::of_standstill(1, 10_000..17_000));
+    member.record_outages(&[&member], 1, 17_000);
+    member.recorder.add_to_timeline(&[What::Standstill(1).during(10_000..17_000)]);
     let journal = member.list(Period::Last(HOUR_MS), 55_000, &all());
     let outages = journal.entries.iter().filter(|it| it.kind == JournalKind::Outage);
     let seen: Vec<_> = outages.map(|it| (it.at.0, it.until.0, it.reason.is_some())).collect();
@@ -221,6 +223,7 @@ fn outages_beyond_the_limit_are_counted() {
     for from_ms in [10_000, 20_000, 30_000, 40_000] {
         member.recorder.take_role(Role::Leaderless, from_ms);
         member.recorder.take_role(Role::Leader, from_ms + 2_000);
+        member.record_outages(&[&member], 1, from_ms + 2_000);
     }
     let journal = member.list(Period::Last(HOUR_MS), 55_000, &Filter::new(Scope::default(), 1));
     let outages = journal.entries.iter().filter(|it| it.kind == JournalKind::Outage);
@@ -254,9 +257,7 @@ fn a_scope_shows_its_own_names_and_counts_alone() {
         member.recorder.note(denial(&format!("pay/us/{number}"), "zz", 2));
         member.recorder.note(denial(&format!("zz/{number}"), "zz", 2));
     }
-    let mut disk =
-        Entry::new(Kind::Concern, Names::Of { resource: None, client: None, node: None }, 3);
-    disk.reason = "fsync_slow".into();
+    let mut disk = Entry::new(concern("fsync_slow", None), Names::NONE, 3);
     disk.until_ms = 9_000;
     member.recorder.note(disk);
     let seen = |part: &str| {
@@ -276,11 +277,8 @@ fn a_member_cannot_plant_an_unreadable_segment() {
     member.recorder.note(denial("pay/1", "job", 1));
     acquire(&member.recorder, "pay", 1_000);
     let whole = member.recorder.draft(10).bytes.to_vec();
-    // Earlier releases have written these starts of a segment.
-    let without_verdicts = encode(&decode::<Row<'_>>(&whole).expect("a row")).len();
-    let released = [without_verdicts, whole.len() - encode(&Pace::Busy).len()];
     for (place, change) in (0..whole.len()).flat_map(|place| [(place, 1), (place, 0x80)]) {
-        assert_eq!(Segment::received(&whole[..place]).is_some(), released.contains(&place));
+        assert!(Segment::received(&whole[..place]).is_none());
         let mut bytes = whole.clone();
         bytes[place] ^= change;
         let reader = Member::start(2, "/nonexistent".as_ref(), BUDGET, 0);

@@ -1,7 +1,7 @@
-//! The verdicts of bindings in the journal, also beside a release that does not know them.
+//! The verdicts of bindings in the journal.
 
 use super::Period;
-use super::row::{Row, Segment, decode, encode};
+use super::row::encode;
 use super::testing::{Member, timings};
 use super::tier::MINUTE_MS;
 use crate::report::{Question, Selection};
@@ -28,18 +28,9 @@ fn read(member: &Member, now_ms: u64) -> api::Verdicts {
 }
 
 #[test]
-fn every_tier_has_them_and_marks_what_an_earlier_release_has_left_out() {
-    let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
-    let old = Member::start(1, dirs[0].path(), BUDGET, 0);
-    judge(&old, "rule", Verdict::Deny);
-    old.recorder.tick(MINUTE_MS, None);
-    let mut new = Member::start(2, dirs[1].path(), BUDGET, MINUTE_MS);
-    for segment in old.recorder.unoffered() {
-        // That release reads a row without what follows it, and writes nothing behind it.
-        let bytes = encode(&decode::<Row<'_>>(&segment.bytes).expect("a row"));
-        assert!(bytes.len() < segment.bytes.len());
-        new.store.add(Segment::received(&bytes).expect("a segment"));
-    }
+fn every_tier_has_them() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut new = Member::start(2, dir.path(), BUDGET, MINUTE_MS);
     judge(&new, "rule", Verdict::Deny);
     new.recorder.tick(2 * MINUTE_MS, None);
     new.writer.save().expect("it is saved");
@@ -47,7 +38,7 @@ fn every_tier_has_them_and_marks_what_an_earlier_release_has_left_out() {
     for (now_ms, step_minutes) in [(HOUR_MS, 1), (24 * HOUR_MS, 15), (100 * HOUR_MS, 120)] {
         let seen = read(&new, now_ms);
         assert_eq!(seen.window.step_ms, step_minutes * MINUTE_MS);
-        assert_eq!((seen.bindings[0].enforced.deny, seen.uncounted_steps), (1, vec![0]));
+        assert_eq!((seen.bindings[0].enforced.deny, seen.uncounted_steps), (1, vec![]));
     }
 }
 

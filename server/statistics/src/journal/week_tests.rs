@@ -1,8 +1,7 @@
 //! A generated week of three nodes at 1,000 requests a second, within its budget.
 
-use super::coverage::{End, Role, Run, Span};
-use super::entry::{Entry, Kind};
-use super::pace::Pace;
+use super::coverage::{End, Role, Run, Span, due_ms};
+use super::entry::{Entry, Event};
 use super::row::Sum;
 use super::testing::{Member, denial, timings};
 use super::tier::MINUTE_MS;
@@ -10,7 +9,7 @@ use super::{Filter, Period};
 use crate::figures::{Measure, Tally};
 use crate::histogram::Histogram;
 use leasehold_core::{ClientId, Scope};
-use leasehold_wire::api::{Journal, RefusalKind, Stage, Time};
+use leasehold_wire::api::{Journal, Stage, Time};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -57,7 +56,7 @@ fn leaders_segment() -> Sum {
 /// A long wait each minute, and each night a denied job and a flood of an hour.
 fn events(minute: u64, at_ms: u64) -> Vec<Entry> {
     let mut entries = vec![Entry {
-        kind: Kind::Wait,
+        event: Event::Wait,
         took_ms: Some(1_000 + minute % 977),
         ..denial(
             &format!("team-{}/report", minute % DOMAINS),
@@ -70,7 +69,6 @@ fn events(minute: u64, at_ms: u64) -> Vec<Entry> {
     }
     if (120..180).contains(&(minute % DAY_MINUTES)) {
         entries.extend((0..100).map(|number| Entry {
-            kind: Kind::Refusal(RefusalKind::Policy),
             detail: "the lock needs the metadata key `ticket`".to_owned(),
             ..denial(&format!("team-1/order-{minute}-{number}"), &format!("pod-{number}"), at_ms)
         }));
@@ -99,7 +97,7 @@ fn generate(dir: &Path, max_bytes: u64, minutes: u64, now_ms: u64) -> (Member, u
         {
             let run = Run { node, started_ms };
             let end = (to_ms == now_ms).then_some(End::Shutdown);
-            let span = Span { run, from_ms, to_ms, role, end, pace: Pace::Busy };
+            let span = Span { run, from_ms, to_ms, role, end, due_ms: due_ms(to_ms) };
             let sum = if role == Role::Leader { &mut leader } else { &mut follower };
             reader.store.add(sum.segment(span, &reader.store.configured()));
         }

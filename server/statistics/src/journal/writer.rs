@@ -6,15 +6,15 @@
 //! deletes the oldest rows of a tier, the finest tier first, so old times lose detail before they
 //! are lost. A tier's *floor* is the time before which its rows are deleted.
 //!
-//! A busy node makes twelve segments a minute, which take many times the room and the reading time
+//! A node makes twelve segments a minute, which take many times the room and the reading time
 //! of one. So they are joined into one segment once all members have had time to fetch them.
 
-use super::coverage::{Coverage, Span};
-use super::pace::Pace;
-use super::row::{Row, Segment, Sum};
+use super::coverage::Span;
+use super::migration;
+use super::row::{Row, Segment, Sum, encode};
 use super::store::{CONTENTS, Contents, Store};
 use super::tier::{MINUTE_MS, Tier};
-use leasehold_node::{JournalFault, JournalKey, JournalVisitor};
+use leasehold_node::{JournalFault, JournalFile, JournalKey, JournalVisitor};
 use leasehold_wire::api::Journal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
@@ -65,6 +65,13 @@ impl Writer {
         if self.contents.is_some() {
             return Ok(());
         }
+        if let Some(old) = self.store.file.of_first_format()
+            && let Err(fault) = self.take_over(&old)
+        {
+            let JournalFault::Damaged(_) = fault else { return Err(fault) };
+            tracing::warn!(%fault, "the journal of the earlier release is dropped");
+            old.remove()?;
+        }
         let file = &self.store.file;
         match file.open().and_then(|()| file.read(Contents::read)) {
             Ok(contents) => {
@@ -76,6 +83,22 @@ impl Writer {
         }
     }
 
+    /// Converts the journal of an earlier release, and makes it this one. After a rollback both
+    /// files exist, and then only its segments are taken.
+    fn take_over(&mut self, old: &JournalFile) -> Result<(), JournalFault> {
+        migration::convert(old)?;
+        if self.store.file.bytes() == 0 {
+            return old.rename_to(&self.store.file);
+        }
+        self.store.file.open()?;
+        let mut contents = self.store.file.read(Contents::read)?.unwrap_or_default();
+        migration::in_batches(old, CONTENTS, |rows| {
+            let segments = rows.iter().filter_map(|(_, bytes)| Segment::received(bytes));
+            self.save_into(&mut contents, &Vec::from_iter(segments))
+        })?;
+        old.remove()
+    }
+
     fn replace(&mut self, fault: &JournalFault) -> Result<(), JournalFault> {
         tracing::warn!(%fault, "the journal starts again, with what the other members have");
         self.store.file.replace()?;
@@ -85,7 +108,6 @@ impl Writer {
 
     fn opened(&mut self, contents: Contents) {
         self.store.saved(&contents);
-        self.store.mark_unsaved_time();
         self.contents = Some(contents);
         // Have the room measured again before the next write.
         self.room = 0;
@@ -96,7 +118,7 @@ impl Writer {
     pub(crate) fn save(&mut self) -> Result<(), JournalFault> {
         self.open()?;
         let mut contents = self.contents.take().unwrap_or_default();
-        match self.save_into(&mut contents) {
+        match self.save_into(&mut contents, &self.store.unsaved()) {
             Ok(()) => {
                 self.store.saved(&contents);
                 self.contents = Some(contents);
@@ -107,9 +129,7 @@ impl Writer {
         }
     }
 
-    fn save_into(&mut self, contents: &mut Contents) -> Result<(), JournalFault> {
-        let segments = self.store.unsaved();
-        let mut rest = segments.as_slice();
+    fn save_into(&mut self, contents: &mut Contents, mut rest: &[Segment]) -> Result<(), JournalFault> {
         while !rest.is_empty() {
             self.make_room(contents)?;
             // Limit each transaction to the size of a trim, which is far below the part of the file
@@ -132,18 +152,17 @@ impl Writer {
         let mut rows = Vec::new();
         let mut replaced = Vec::new();
         let mut sums: BTreeMap<(Tier, JournalKey), Sum> = BTreeMap::new();
-        for Segment { span, bytes } in segments {
-            if !contents.coverage.is_new(span) {
+        for segment @ Segment { span, bytes, .. } in segments {
+            if !contents.add(segment) {
                 continue;
             }
-            contents.coverage.add(*span);
             rows.push((Tier::key_of_segment(span.run, span.from_ms), bytes.to_vec()));
             for tier in Tier::SUMS {
                 sums.entry((tier, tier.key_of_sum(span.from_ms)))
                     .or_default()
                     .add(&Row::read(bytes)?)?;
             }
-            if let Some((keys, joined)) = self.join_earlier(span, &contents.coverage)? {
+            if let Some((keys, joined)) = self.join_earlier(span, contents)? {
                 rows.push((keys[0], joined.bytes.to_vec()));
                 replaced.extend_from_slice(&keys[1..]);
             }
@@ -153,6 +172,7 @@ impl Writer {
             self.visit(tier.keys(from_ms..from_ms.saturating_add(1)), &mut |_, bytes| {
                 sum.add(&Row::read(bytes)?).map(ControlFlow::Continue)
             })?;
+            contents.timeline.date(&mut sum.entries);
             rows.push((key, sum.pack(None, tier.room(), &self.store.configured())));
         }
         if let Some(start_ms) = start_of_week(contents) {
@@ -168,12 +188,12 @@ impl Writer {
     fn join_earlier(
         &self,
         span: &Span,
-        coverage: &Coverage,
+        contents: &Contents,
     ) -> Result<Option<(Vec<JournalKey>, Segment)>, JournalFault> {
         let to_ms = span.to_ms.saturating_sub(JOINED_AFTER_MS);
         let from_ms = to_ms.saturating_sub(MINUTE_MS);
         let around_ms = from_ms.saturating_sub(APART_MS)..to_ms + APART_MS;
-        if !to_ms.is_multiple_of(MINUTE_MS) || coverage.changes_in(&around_ms) {
+        if !to_ms.is_multiple_of(MINUTE_MS) || contents.coverage.changes_in(&around_ms) {
             return Ok(None);
         }
         let mut parts: Vec<Span> = Vec::new();
@@ -190,9 +210,8 @@ impl Writer {
         if parts.len() < 2 || saved_ms != MINUTE_MS {
             return Ok(None);
         }
-        // A segment's pace serves to date a crash that follows it, but this process went on
-        // recording. So use the pace with the longest interval, which promises the least.
-        let whole = Span { to_ms, pace: Pace::Unmarked, ..parts[0] };
+        contents.timeline.date(&mut sum.entries);
+        let whole = Span { from_ms, ..parts[parts.len() - 1] };
         let keys = parts.iter().map(|part| Tier::key_of_segment(part.run, part.from_ms));
         Ok(Some((keys.collect(), sum.segment(whole, &self.store.configured()))))
     }
@@ -205,7 +224,7 @@ impl Writer {
         mut rows: Vec<(JournalKey, Vec<u8>)>,
         replaced: &[JournalKey],
     ) -> Result<(), JournalFault> {
-        rows.push((CONTENTS, contents.encode()));
+        rows.push((CONTENTS, encode(contents)));
         let outdated = Tier::ALL.map(|tier| tier.keys(0..contents.floors_ms[tier.index()]));
         let replaced =
             replaced.iter().map(|key| *key..(key.0, key.1, key.2, key.3.saturating_add(1)));
@@ -283,6 +302,7 @@ fn raise_floors(contents: &mut Contents, tier: Tier, floor_ms: u64) {
     }
     if tier == Tier::TwoHours {
         contents.coverage.forget(floor_ms);
+        contents.timeline.forget(floor_ms);
     }
 }
 

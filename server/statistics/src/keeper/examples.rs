@@ -2,7 +2,7 @@
 //! recent refusals of `/v1/refusals`, and the grants of `/v1/stale-holders`, which are grants that
 //! a client has used after their end.
 
-use crate::journal::entry::{Entry, Kind};
+use crate::journal::entry::{Entry, Event};
 use crate::journal::filter::{Filter, Found};
 use crate::journal::fold::choose;
 use crate::journal::period::{Grid, Round};
@@ -14,6 +14,10 @@ use leasehold_wire::api::{
 };
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+
+/// The kinds under which the journal lists refusals.
+pub(crate) const REFUSALS: [JournalKind; 4] =
+    [JournalKind::Shed, JournalKind::Denial, JournalKind::Timeout, JournalKind::Refusal];
 
 /// Selects among the refusals.
 #[derive(Debug, Clone, Default)]
@@ -36,26 +40,24 @@ pub(crate) fn refusals(
     filter: &Filter,
     only: &RefusalFilter,
 ) -> Result<Vec<Refusal>, JournalFault> {
-    let is_wanted = |kind| match kind {
-        Kind::Refusal(kind) => only.kind.is_none_or(|wanted| wanted == kind),
-        _ => false,
-    };
+    let is_wanted = |kind| REFUSALS.contains(&kind);
     let mut entries = filter.find(view, grid, filter.has_name(), &is_wanted)?.entries;
-    entries.retain(|entry| entry.kind.listed(&entry.reason) != JournalKind::Access);
     entries.retain(|entry| {
-        let policy = entry.rule.as_ref().and_then(|rule| rule.policy.as_ref());
-        let is_by_policy = only.policy.as_ref().is_none_or(|wanted| policy == Some(wanted));
-        let binding = entry.rule.as_ref().and_then(|rule| rule.binding.as_ref());
-        let is_by_binding = only.binding.as_ref().is_none_or(|wanted| binding == Some(wanted));
-        is_by_policy && is_by_binding && entry.until_ms >= from_ms && !entry.is_others()
+        let Event::Refusal { kind, rule, .. } = &entry.event else { return false };
+        let policy = rule.as_ref().and_then(|rule| rule.policy.as_ref());
+        only.kind.is_none_or(|wanted| wanted == *kind)
+            && only.policy.as_ref().is_none_or(|wanted| policy == Some(wanted))
+            && only.binding.as_deref().is_none_or(|wanted| entry.event.binding() == Some(wanted))
+            && entry.until_ms >= from_ms
+            && !entry.is_others()
     });
     entries.sort_by_key(|entry| Reverse(entry.until_ms));
     Ok(entries.into_iter().take(filter.limit).filter_map(refusal).collect())
 }
 
 fn refusal(entry: Entry) -> Option<Refusal> {
-    let Kind::Refusal(kind) = entry.kind else { return None };
-    let code = Code::ALL.iter().find(|code| code.as_str() == entry.code);
+    let Event::Refusal { kind, ref code, .. } = entry.event else { return None };
+    let code = Code::ALL.iter().find(|known| known.as_str() == code);
     let code = code.copied().unwrap_or(Code::Internal);
     let shape = entry.into_shape();
     Some(Refusal {
@@ -79,8 +81,8 @@ pub(crate) fn stale_holders(
     filter: &Filter,
     round: &Round,
 ) -> Result<StaleHolders, JournalFault> {
-    let Found { entries, is_capped, .. } =
-        filter.find(view, grid, true, &|kind| kind == Kind::StaleHolder)?;
+    let Found { entries, is_capped } =
+        filter.find(view, grid, true, &|kind| kind == JournalKind::StaleHolder)?;
     // By token: an entry that stands for all uses of the grant when `choose` picks the grants to
     // list, and the item for the response.
     let mut grants: BTreeMap<u64, (Entry, StaleHolder)> = BTreeMap::new();
@@ -88,8 +90,8 @@ pub(crate) fn stale_holders(
         let Some(holder) = stale::holder_of(&entry) else { continue };
         let (sum, holder) = grants.entry(holder.token).or_insert_with(|| (entry.clone(), holder));
         sum.until_ms = sum.until_ms.max(entry.until_ms);
-        // The reason is the kind of use. Clear it, so that `choose` does not group by it.
-        sum.reason = "".into();
+        // Clear the kind of use, so that `choose` does not group by it.
+        sum.event = Event::StaleUse { attempt: "".into(), ended: None };
         holder.at = Time(sum.until_ms);
         stale::count_uses(holder, &entry);
     }

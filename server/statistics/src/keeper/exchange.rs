@@ -10,13 +10,13 @@
 //! with postcard, so add new variants only at the end.
 
 use super::{Keeper, Shared};
-use crate::journal::coverage::{Coverage, Role, Span};
-use crate::journal::entry::Entry;
-use crate::journal::pace::Pace;
+use crate::journal::absence::{Absence, absences};
+use crate::journal::coverage::Coverage;
 use crate::journal::period::Round;
 use crate::journal::row::{Segment, decode, encode};
 use crate::report::{Question, Report};
 use leasehold_node::Topic;
+use leasehold_wire::api::AbsenceCause;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -48,6 +48,8 @@ struct Fetched<'a> {
     #[serde(borrow)]
     segments: Vec<&'a [u8]>,
     draft: Option<&'a [u8]>,
+    /// They come with the draft, once the sender's file is open.
+    absences: Option<Vec<Absence>>,
 }
 
 impl Shared {
@@ -56,17 +58,9 @@ impl Shared {
         let steady_ms = self.recorder.clock.steady_ms();
         match decode(message).ok()? {
             Message::Offer(bytes) => {
-                let segment = Segment::received(bytes)?;
-                // A follower counts only the requests that it refuses, so it may look idle in a
-                // busy cluster. A busy node seals every 5 s instead of every minute, and `note_use`
-                // makes this node do so for as long as the leader does.
-                let Span { role, pace, run, .. } = segment.span;
-                if role == Role::Leader && pace == Pace::Busy && run.node != self.id {
-                    self.recorder.note_use();
-                }
                 // No save is requested here, because each save syncs the disk that also holds the
                 // Raft log. The segment is saved together with this node's next own segment.
-                self.store.add(segment);
+                self.store.add(Segment::received(bytes)?);
                 Some(Vec::new())
             }
             Message::Removing(member) => {
@@ -78,13 +72,17 @@ impl Shared {
                 // and the reader ignores the draft. In the other order it would have neither.
                 let draft = wants_draft.then(|| self.recorder.draft(steady_ms));
                 let segments = self.store.missing_in(&has);
+                let now_ms = self.recorder.now_ms();
+                let run = draft.as_ref().filter(|_| self.saver.has_opened()).map(|it| it.span.run);
+                let of_run = |run| absences(&self.store.contents().coverage, run, self.served_ms, now_ms);
                 Some(encode(&Fetched {
-                    now_ms: self.recorder.now_ms(),
+                    now_ms,
+                    absences: run.map(of_run),
                     segments: segments.iter().map(Vec::as_slice).collect(),
                     draft: draft.as_ref().map(|draft| &*draft.bytes),
                 }))
             }
-            Message::Steps(question) => Some(self.recorder.report(&question, steady_ms)?.encode()),
+            Message::Steps(question) => Some(self.recorder.report(&question, steady_ms)?.into_bytes()),
             Message::Verdicts(question) => {
                 Some(encode(&self.recorder.verdicts(&question, steady_ms)?))
             }
@@ -108,12 +106,12 @@ impl Keeper {
     /// Fetches the last segments of a member that is about to be removed, because its offers will
     /// be refused afterwards.
     pub(crate) async fn before_removal(&self, member: u64) {
-        let Shared { recorder, saver, .. } = &*self.shared;
+        let Shared { store, recorder, saver, .. } = &*self.shared;
         self.node.reports(Topic::Journal, encode(&Message::Removing(member))).await;
         // Note if the member does not answer. After the removal, nothing else would tell a member
         // that had crashed from a healthy one.
         if self.fetch(false).await.missing_nodes.contains(&member) {
-            recorder.note_and_seal(Entry::of_silence(member, recorder.now_ms()));
+            recorder.record(store.contents().coverage.silence(member).as_slice());
         }
         self.publish().await;
         saver.save();
@@ -124,13 +122,14 @@ impl Keeper {
         let saver = &self.shared.saver;
         saver.opened().await;
         loop {
-            let saving = self.fetch(false).await.saving;
-            if let Some(request) = saving {
+            let round = self.fetch(false).await;
+            self.record_unclean_ends(&round);
+            if let Some(request) = round.saving {
                 saver.tried(request).await;
             }
             // Also pause if saving fails, because segments that cannot be saved would be fetched
             // again and again.
-            if saving.is_none() || saver.concern().is_some() {
+            if round.saving.is_none() || saver.concern().is_some() {
                 tokio::time::sleep(CATCH_UP_EVERY).await;
             }
         }
@@ -161,9 +160,9 @@ impl Keeper {
     }
 
     /// Runs one round, and adds the new segments to the store.
-    async fn fetch(&self, wants_draft: bool) -> Round {
+    pub(super) async fn fetch(&self, wants_draft: bool) -> Round {
         let Shared { store, saver, recorder, .. } = &*self.shared;
-        let question = encode(&Message::Fetch { has: store.coverage(), wants_draft });
+        let question = encode(&Message::Fetch { has: store.contents().coverage, wants_draft });
         let asked_ms = self.node.wall_clock_ms();
         let answers = self.node.reports(Topic::Journal, question).await;
         let leader = self.node.leader();
@@ -175,6 +174,10 @@ impl Keeper {
                 continue;
             };
             round.nodes.push(*id);
+            if let Some(absences) = fetched.absences {
+                round.witnesses.push(*id);
+                round.absences.extend(absences);
+            }
             round.was_behind |= fetched.segments.len() > 1;
             round.drafts.extend(fetched.draft.and_then(Segment::received));
             let segments = fetched.segments.into_iter().filter_map(Segment::received);
@@ -185,6 +188,12 @@ impl Keeper {
                 recorder.clock.hear_leader(fetched.now_ms, asked_ms..=self.node.wall_clock_ms());
             }
         }
+        // A lone node leads even if it is frozen, so only a standstill is an outage.
+        if answers.len() == 1 {
+            round.absences.retain(|absence| absence.cause != Some(AbsenceCause::Freeze));
+        }
+        round.silent_nodes = self.node.silent_members();
+        round.silent_nodes.retain(|id| round.missing_nodes.contains(id));
         round.silent_leader = leader.filter(|id| round.missing_nodes.contains(id));
         round
     }
@@ -198,7 +207,7 @@ impl Keeper {
         let answers = self.node.reports(Topic::Journal, encode(&message)).await;
         let read = |bytes: Vec<u8>| {
             if !of_verdicts {
-                return Report::decode(&bytes);
+                return decode(&bytes).ok();
             }
             let (now_ms, verdicts) = decode(&bytes).ok()?;
             Some(Report { now_ms, verdicts, ..Report::default() })

@@ -12,11 +12,12 @@ mod exchange;
 mod saver;
 #[cfg(test)]
 mod tests;
+mod witness;
 
+pub(crate) use examples::REFUSALS;
 pub use examples::RefusalFilter;
 
 use crate::journal::period::{Grid, Round};
-use crate::journal::row::{Change, Changed};
 use crate::journal::store::{Store, View};
 use crate::journal::{Filter, Forgotten, Period, list};
 use crate::merge::Merged;
@@ -24,7 +25,7 @@ use crate::recorder::Recorder;
 use crate::report::{Question, Selection, short_step_ms};
 use leasehold_node::{JournalFault, Node, Topic, date_of};
 use leasehold_util::metrics::Maker;
-use leasehold_wire::api::{self, Concern, JournalKind, Refusal, StaleHolders, Time, Window};
+use leasehold_wire::api::{self, ChangeKind, Concern, JournalKind, Refusal, StaleHolders, Time, Window};
 use saver::Saver;
 use std::sync::Arc;
 use std::time::Instant;
@@ -45,7 +46,8 @@ pub(crate) struct Keeper {
 /// The state that is needed to answer other members. The node owns the callback that holds it, so
 /// it must not own the node in turn.
 struct Shared {
-    id: u64,
+    /// The date of the last command before this start, or 0. The cluster served at that time.
+    served_ms: u64,
     store: Arc<Store>,
     saver: Arc<Saver>,
     recorder: Arc<Recorder>,
@@ -59,23 +61,19 @@ impl Keeper {
         recorder: Arc<Recorder>,
         make: Maker<'_>,
     ) -> prometheus::Result<Self> {
-        // A lone node has no member whose record could show that it served while its journal was
-        // not saved. The last command in its log shows that instead.
-        let is_alone = node.other_members().is_empty();
-        if is_alone && let Some(stamp_ms) = node.last_led_stamp_ms() {
-            store.set_led_ms(date_of(stamp_ms));
-        }
+        let served_ms = node.last_led_stamp_ms().map_or(0, date_of).min(recorder.run().started_ms);
         let saver = Saver::start(&store, node.is_disk_short(), make)?;
-        let shared = Arc::new(Shared { id: node.id(), store, saver, recorder });
+        let shared = Arc::new(Shared { served_ms, store, saver, recorder });
         let source = Arc::clone(&shared);
         node.report_with(Topic::Journal, move |message| source.answer(message));
         let readers = Arc::new(Semaphore::new(READERS_MAX));
         Ok(Self { node, shared, last_round: Mutex::default(), readers })
     }
 
-    /// Publishes this node's segments, and fetches those that it has missed. It never returns.
+    /// Publishes this node's segments, fetches those that it has missed, and records outages. It
+    /// never returns.
     pub(crate) async fn run(&self) {
-        tokio::join!(self.keep_publishing(), self.keep_catching_up());
+        tokio::join!(self.keep_publishing(), self.keep_catching_up(), self.keep_recording_outages());
     }
 
     async fn keep_publishing(&self) {
@@ -153,11 +151,11 @@ impl Keeper {
             let step_ms = question.step_ms;
             merged = merged.refined(window_ms, step_ms, self.steps(question).await);
         }
-        // Changes of bindings come from the audit log. Drop the copies that release 0.5 has stored.
-        merged.changes.retain(|change| !matches!(change.what, Changed::Binding(_)));
         for record in self.node.local_audit(merged.grid.row_times_ms()).await.unwrap_or_default() {
-            let what = record.changed_binding().map(|name| Changed::Binding(name.to_owned()));
-            merged.changes.extend(what.map(|what| Change { at_ms: date_of(record.at_ms), what }));
+            if let Some(name) = record.changed_binding().map(str::to_owned) {
+                let at = Time(date_of(record.at_ms));
+                merged.changes.push(api::Change { at, kind: ChangeKind::Binding, name });
+            }
         }
         Ok(merged)
     }

@@ -127,6 +127,11 @@ impl Saver {
         self.tried(1).await;
     }
 
+    /// Whether the first attempt to open the file is over.
+    pub(crate) fn has_opened(&self) -> bool {
+        *self.done.borrow() > 0
+    }
+
     pub(crate) fn set_disk_short(&self, is_short: bool) {
         self.requests.lock().is_disk_short = is_short;
     }

@@ -48,12 +48,15 @@ async fn unsaved_time_is_a_gap_also_if_the_node_leads_before_its_journal_opens()
 
     let node = leading(copy.path()).await;
     let statistics = Statistics::new(node.clone(), &Registry::new()).expect("new names");
-    until("the hour is a leader's gap", async || {
+    let is_listed = until("the hour is a leader's gap", async || {
         let all = Filter::new(Scope::default(), 100);
         let journal = statistics.journal(Period::Last(2 * HOUR_MS), all, Vec::new()).await;
         let gaps = journal.expect("it is kept").gaps;
         gaps.iter().any(|gap| gap.leader && gap.to.0 - gap.from.0 > HOUR_MS / 2)
-    })
-    .await;
+    });
+    tokio::select! {
+        () = statistics.run() => {}
+        () = is_listed => {}
+    }
     node.shutdown().await;
 }

@@ -7,7 +7,7 @@
 //! before each read, a *flush* moves those figures into [`Past`]. That holds the last minutes in
 //! ring buffers, and the open *segment*, which is the part of the journal that this node is
 //! recording. Readers work on `Past`, so they do not hold up requests. A segment is *sealed*
-//! (closed) every few seconds, or once a minute on an idle node, and then saved and sent to the
+//! (closed) every few seconds, and then saved and sent to the
 //! other members.
 //!
 //! Events wait in a list until a flush *folds* them, which keeps a few examples of each sort and
@@ -19,7 +19,7 @@ use super::figures::{DOMAINS_MAX, Domains, Measure, OTHER, Service, Tally};
 use super::health::Health;
 use super::journal::clock::Clock;
 use super::journal::counts::Others;
-use super::journal::entry::{Entry, Kind, Names};
+use super::journal::entry::{Entry, Event, Names};
 use super::journal::row::Segment;
 use super::journal::store::Store;
 use super::places::{Configured, PAUSE_MS, Places};
@@ -35,7 +35,6 @@ use past::Past;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -53,10 +52,8 @@ pub(crate) struct Recorder {
     pub(crate) needs_flush: Notify,
     /// Wakes the task that saves and sends the segments of [`Recorder::unoffered`].
     pub(crate) has_sealed: Notify,
-    /// Whether the node has been used since the last flush.
-    is_used: AtomicBool,
-    /// Whether the node is idle, so that its next segment is due only at the end of the minute.
-    is_idle: AtomicBool,
+    /// Wakes the task that records the outage before this node began to serve.
+    pub(crate) has_begun_to_lead: Notify,
     running: Mutex<Running>,
     /// The figures that belong to no domain, such as the durations of disk syncs.
     service: Mutex<Service>,
@@ -105,8 +102,7 @@ impl Recorder {
             clock: Clock::new(wall_clock_ms),
             needs_flush: Notify::new(),
             has_sealed: Notify::new(),
-            is_used: AtomicBool::new(false),
-            is_idle: AtomicBool::new(false),
+            has_begun_to_lead: Notify::new(),
             running: Mutex::new(Running::new()),
             service: Mutex::default(),
             verdicts: Mutex::default(),
@@ -206,7 +202,7 @@ impl Recorder {
                 self.note(Entry {
                     token: Some(token.0),
                     took_ms: Some(held.as_millis() as u64),
-                    ..Entry::new(Kind::Expiry, Names::of(resource, &owner.client), self.now_ms())
+                    ..Entry::new(Event::Expiry, Names::of(resource, &owner.client), self.now_ms())
                 });
             }
         }
@@ -259,30 +255,25 @@ impl Recorder {
 
     /// Adds the end of a wait to the journal, if the wait was long or the waiter gave up.
     fn note_wait(&self, resource: &ResourceName, owner: &Owner, wait: EndedWait<'_>) {
-        let (kind, reason) = match wait.outcome {
+        let event = match wait.outcome {
             Ok(_) if wait.waited < EndedWait::NOTABLE => return,
-            Ok(_) => (Kind::Wait, ""),
-            Err(LeftHow::Cancelled) => (Kind::GaveUp, "cancelled"),
-            Err(LeftHow::Disconnected) => (Kind::GaveUp, "disconnected"),
-            Err(LeftHow::LeaseEnded) => (Kind::GaveUp, "lease_ended"),
+            Ok(_) => Event::Wait,
+            Err(LeftHow::Cancelled) => Event::GaveUp { how: "cancelled".into() },
+            Err(LeftHow::Disconnected) => Event::GaveUp { how: "disconnected".into() },
+            Err(LeftHow::LeaseEnded) => Event::GaveUp { how: "lease_ended".into() },
             // These waits end with a refusal, which the node that sends it to the client records.
             Err(LeftHow::TimedOut | LeftHow::Deadlock | LeftHow::Denied) => return,
         };
         self.note(Entry {
-            reason: reason.into(),
             token: wait.outcome.ok().map(|token| token.0),
             took_ms: Some(wait.waited.as_millis() as u64),
             behind: wait.behind.cloned(),
-            ..Entry::new(kind, Names::of(resource, &owner.client), self.now_ms())
+            ..Entry::new(event, Names::of(resource, &owner.client), self.now_ms())
         });
     }
 
     /// Adds an event to the journal.
     pub(crate) fn note(&self, entry: Entry) {
-        // A concern can last for weeks on a node that nobody uses, so it does not count as use.
-        if entry.kind != Kind::Concern {
-            self.note_use();
-        }
         let Fresh { entries, overflow } = &mut *self.fresh.lock();
         if entries.len() >= FRESH_MAX {
             return overflow.count(&entry);
@@ -293,20 +284,9 @@ impl Recorder {
         }
     }
 
-    /// Notes that the node is in use, so that it seals a segment every few seconds and a crash
-    /// loses little. An idle node is woken to seal at once, because its last segment has told
-    /// readers that the next is due only at the end of the minute.
-    pub(crate) fn note_use(&self) {
-        self.is_used.store(true, Relaxed);
-        if self.is_idle.load(Relaxed) {
-            self.needs_flush.notify_one();
-        }
-    }
-
     /// Applies `add` to the figures of `domain`, or to those of all other domains if there is no
     /// room for it.
     fn count(&self, domain: Option<&str>, add: impl FnOnce(&mut Tally)) {
-        self.note_use();
         let Running { domains, other, capped, .. } = &mut *self.running.lock();
         let Some(domain) = domain else { return add(other) };
         if let Some(tally) = domains.visit(domain) {

@@ -9,8 +9,7 @@
 //!   to close it, queue it for the file and for the other members, and begin the next.
 //!
 //! A segment lies within one minute, one role (leader, follower or leaderless) and one *run*, which
-//! is the life of this process up to a jump of its clock. Each segment also states its *pace*, the
-//! interval after which the next is due, from which readers date a crash.
+//! is the life of this process up to a jump of its clock.
 //!
 //! Some functions take `steady_ms`, the time without the clock's jumps, and convert it while they
 //! hold the lock on `Past`. A time that was converted earlier could be from before a jump.
@@ -18,12 +17,12 @@
 use super::Recorder;
 use crate::figures::{Domains, Measure, Service, Tally};
 use crate::health::WINDOW_MS;
-use crate::journal::coverage::{End, Role, Run, Span};
-use crate::journal::entry::{Entry, Kind, Names};
+use crate::journal::coverage::{End, Role, Run, Span, due_ms};
+use crate::journal::entry::{Entry, Event, Names};
 use crate::journal::fold::{Room, fold};
-use crate::journal::pace::Pace;
-use crate::journal::row::{Change, Changed, Segment, Sum};
+use crate::journal::row::{Segment, Sum};
 use crate::journal::tier::{MINUTE_MS, Tier};
+use crate::journal::timeline::{ClusterEvent, What};
 use crate::places::Configured;
 use crate::report::{Question, Report, STEPS_MAX, STEPS_MS};
 use crate::ring::Ring;
@@ -32,10 +31,7 @@ use crate::verdicts::{VerdictSeries, Verdicts};
 use leasehold_core::{ClientId, Token};
 use leasehold_wire::api::Stage;
 use std::mem::take;
-use std::sync::atomic::Ordering::Relaxed;
 
-/// A node counts as idle after so long without a request.
-const IDLE_AFTER_MS: u64 = MINUTE_MS;
 /// The recorder gets a *tick* once a second. If a tick is this late, the process is taken to have
 /// been frozen.
 const FROZEN_AFTER_MS: u64 = 2_000;
@@ -60,18 +56,11 @@ pub(super) struct Past {
     /// The events of the segments that were sealed in the last [`WINDOW_MS`], so that the current
     /// concerns (warnings for an operator) can be computed without reading the file.
     sealed_entries: Vec<Entry>,
-    /// Why the run has ended, once it has.
+    /// Why the open segment may be the last.
     end: Option<End>,
-    /// The pace that the last sealed segment has stated.
-    pace: Pace,
-    /// The node counts as in use until this time.
-    busy_until_ms: u64,
     /// The node counts as being removed from the cluster until this time.
     leaving_until_ms: u64,
-    /// When the process last ran again after a freeze.
-    thawed_ms: u64,
-    /// When the next tick is expected. It is `None` if a late tick must not count as a time without
-    /// a leader: during a shutdown, and on a lone node, which leads even if frozen.
+    /// When the next tick is expected. It is `None` during a shutdown.
     next_tick_ms: Option<u64>,
 }
 
@@ -87,10 +76,7 @@ impl Past {
             sum: Sum::default(),
             sealed_entries: Vec::new(),
             end: None,
-            pace: Pace::Busy,
-            busy_until_ms: now_ms + IDLE_AFTER_MS,
             leaving_until_ms: 0,
-            thawed_ms: 0,
             next_tick_ms: None,
         }
     }
@@ -99,43 +85,26 @@ impl Past {
         Tier::Minute.floor(self.from_ms) + MINUTE_MS
     }
 
-    /// Whether the open segment begins within a freeze of the process.
-    fn covers_freeze(&self) -> bool {
-        self.from_ms < self.thawed_ms
-    }
-
-    fn pace_at(&self, now_ms: u64) -> Pace {
-        if self.covers_freeze() {
-            Pace::Frozen
-        } else if now_ms < self.leaving_until_ms {
-            Pace::Leaving
-        } else if now_ms < self.busy_until_ms {
-            Pace::Busy
-        } else {
-            Pace::Idle
-        }
-    }
-
     /// Encodes the open segment as it is now. Its span is at least 1 ms long and ends within its
     /// minute, because other members refuse any other segment.
     fn segment(&mut self, now_ms: u64, configured: &Configured) -> Segment {
         let Self { run, role, from_ms, end, .. } = *self;
         let to_ms = now_ms.clamp(from_ms + 1, self.minute_ends_ms());
-        let pace = self.pace_at(now_ms);
-        self.sum.segment(Span { run, from_ms, to_ms, role, end, pace }, configured)
+        let end = end.or((now_ms < self.leaving_until_ms).then_some(End::Removal));
+        self.sum.segment(Span { run, from_ms, to_ms, role, end, due_ms: due_ms(to_ms) }, configured)
     }
 }
 
 /// Whether the entry is the refusal of a renewal or release that came after its grant had ended,
 /// and did not name its client. The client can be found in the history by the grant's token.
 fn lacks_client(entry: &Entry) -> bool {
-    matches!(entry.kind, Kind::Refusal(_)) && entry.token.is_some() && entry.client().is_none()
+    matches!(entry.event, Event::Refusal { .. }) && entry.token.is_some() && entry.client().is_none()
 }
 
 impl Recorder {
     pub(super) fn start(&self, now_ms: u64) {
         let past = &mut *self.past.lock();
-        past.sum.changes.push(Change { at_ms: now_ms, what: Changed::Start(past.run.node) });
+        past.sum.timeline.add(&[What::Start(past.run.node).at(now_ms)]);
         self.seal(past, now_ms);
     }
 
@@ -143,7 +112,7 @@ impl Recorder {
     pub(crate) fn stop(&self, now_ms: u64) {
         let past = &mut *self.past.lock();
         self.flush(past, now_ms);
-        past.sum.changes.push(Change { at_ms: now_ms, what: Changed::Stop(past.run.node) });
+        past.sum.timeline.add(&[What::Stop(past.run.node).at(now_ms)]);
         past.end = Some(End::Shutdown);
         self.seal(past, now_ms);
     }
@@ -173,6 +142,9 @@ impl Recorder {
             }
             past.role = role;
             self.seal(past, now_ms);
+            if role == Role::Leader {
+                self.has_begun_to_lead.notify_one();
+            }
         }
     }
 
@@ -180,21 +152,35 @@ impl Recorder {
     pub(crate) fn elected(&self, now_ms: u64) {
         let past = &mut *self.past.lock();
         self.flush(past, now_ms);
-        past.sum.changes.push(Change { at_ms: now_ms, what: Changed::Leader(past.run.node) });
+        past.sum.timeline.add(&[What::Election(past.run.node).at(now_ms)]);
         // The record ends after the election, so that a crash of the winner is listed after it too.
         self.seal(past, now_ms + 1);
     }
 
-    /// Notes an event and seals at once. Use it for an event from before the last seal, or of
-    /// another node. If a crash lost such an event, no gap in the record would show that.
-    pub(crate) fn note_and_seal(&self, entry: Entry) {
+    pub(crate) fn run(&self) -> Run {
+        self.past.lock().run
+    }
+
+    /// Records events of the cluster, and seals at once. If a crash lost them, no gap in the record
+    /// would show that.
+    pub(crate) fn record(&self, events: &[ClusterEvent]) {
+        if !events.is_empty() {
+            self.add_to_timeline(events);
+            self.seal_now();
+        }
+    }
+
+    pub(crate) fn add_to_timeline(&self, events: &[ClusterEvent]) {
+        self.past.lock().sum.timeline.add(events);
+    }
+
+    pub(crate) fn seal_now(&self) {
         let past = &mut *self.past.lock();
         let now_ms = self.now_ms();
-        // The flush comes first. After a freeze it closes the old minute, in which readers of the
-        // later minutes would not look for the event.
         self.flush(past, now_ms);
-        past.sum.entries.push(entry);
-        self.seal(past, now_ms);
+        if past.end.is_none() {
+            self.seal(past, now_ms);
+        }
     }
 
     /// If this node is the `member` that is about to be removed, seals a segment that says so. The
@@ -222,16 +208,17 @@ impl Recorder {
         self.past.lock().next_tick_ms = at_ms;
     }
 
-    /// If the expected tick is long overdue, records the time since then as leaderless and frozen.
-    ///
-    /// A frozen process has neither led nor followed. If it claimed its role for that time, the
-    /// journal would show no outage when a majority was frozen.
+    /// If the expected tick is long overdue, leaves the time since then out of the record. A frozen
+    /// process has neither led nor followed.
     fn end_role_if_frozen(&self, past: &mut Past, now_ms: u64) {
         let is_missed = |tick_ms: &mut u64| now_ms > *tick_ms + FROZEN_AFTER_MS;
         if let Some(frozen_ms) = past.next_tick_ms.take_if(is_missed) {
+            past.end = Some(End::Freeze);
             self.seal(past, frozen_ms);
+            past.end = None;
             past.role = Role::Leaderless;
-            past.thawed_ms = now_ms;
+            past.from_ms = past.from_ms.max(now_ms);
+            self.seal(past, now_ms);
         }
     }
 
@@ -277,24 +264,17 @@ impl Recorder {
         past.sum.service.merge(&service);
         past.sum.verdicts.merge(&verdicts);
         self.fold_fresh(past);
-        if self.is_used.swap(false, Relaxed) {
-            past.busy_until_ms = now_ms + IDLE_AFTER_MS;
-        }
         self.seal_if_due(past, now_ms);
     }
 
     fn seal_if_due(&self, past: &mut Past, now_ms: u64) {
-        // A node that stops being idle seals at once, to tell readers of its faster pace.
-        let wakes = past.pace == Pace::Idle && past.pace_at(now_ms) != Pace::Idle;
-        let is_due = wakes || past.covers_freeze() || now_ms >= past.pace.due_ms(past.from_ms);
-        if !is_due || past.end.is_some() {
+        if now_ms < due_ms(past.from_ms) || past.end.is_some() {
             return;
         }
         // A sealed entry cannot be changed, so an entry whose client is still being looked up moves
         // on to the next segment.
         let awaits_client = |it: &Entry| lacks_client(it) && now_ms < it.at_ms + NAMED_WITHIN_MS;
-        // So does an entry of a later minute. A process that thaws answers its waiting requests
-        // before this flush, and their refusals would be listed in the minute of the freeze.
+        // So does an entry of a later minute, which a late flush would list in the wrong one.
         let minute_ends_ms = past.minute_ends_ms();
         let is_later = |it: &Entry| it.at_ms >= minute_ends_ms;
         let moves_on = |it: &mut Entry| awaits_client(it) || is_later(it);
@@ -307,20 +287,13 @@ impl Recorder {
             entry.at_ms = entry.at_ms.max(minute_ms);
             entry.until_ms = entry.until_ms.max(minute_ms);
         }
-        // If the process was frozen, skip the minutes of which it has no record.
         past.from_ms = past.from_ms.max(minute_ms);
-        // The rest of a freeze gets a segment of its own, so that the freeze ends at the thaw.
-        if past.covers_freeze() {
-            self.seal(past, now_ms);
-        }
         past.sum.entries = waiting;
     }
 
     fn seal(&self, past: &mut Past, now_ms: u64) {
         let segment = past.segment(now_ms, &self.configured());
         past.from_ms = segment.span.to_ms;
-        past.pace = segment.span.pace;
-        self.is_idle.store(past.pace == Pace::Idle, Relaxed);
         past.sealed_entries.retain(|entry| entry.until_ms + WINDOW_MS > now_ms);
         past.sealed_entries.extend(take(&mut past.sum).entries);
         self.store.add(segment.clone());

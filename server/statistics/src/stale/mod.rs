@@ -11,7 +11,7 @@ mod notes;
 pub(crate) use leases::look_up;
 pub(crate) use notes::Notes;
 
-use crate::journal::entry::Entry;
+use crate::journal::entry::{Entry, Event};
 use leasehold_node::StaleUse;
 use leasehold_wire::api::{EndedHow, StaleHolder, Time};
 use serde::Deserialize as _;
@@ -29,12 +29,13 @@ const fn word(kind: StaleUse) -> &'static str {
 /// The ended grant that an entry is about, with no uses counted yet. Returns `None` for an entry
 /// that only counts uses, without their grant.
 pub(crate) fn holder_of(entry: &Entry) -> Option<StaleHolder> {
+    let Event::StaleUse { ended: Some((how, ended_ms)), .. } = &entry.event else { return None };
     Some(StaleHolder::new(
         entry.resource()?.as_str(),
         entry.token?,
         entry.client()?.as_str(),
-        EndedHow::deserialize(StrDeserializer::<Error>::new(&entry.code)).ok()?,
-        Time(entry.ended_at_ms?),
+        EndedHow::deserialize(StrDeserializer::<Error>::new(how)).ok()?,
+        Time(*ended_ms),
     ))
 }
 
@@ -42,9 +43,9 @@ pub(crate) fn holder_of(entry: &Entry) -> Option<StaleHolder> {
 pub(crate) fn count_uses(holder: &mut StaleHolder, entry: &Entry) {
     // In such an entry, `took_ms` is how long after the grant's end it was last used.
     holder.late_ms = holder.late_ms.max(entry.took_ms.unwrap_or_default());
-    let count = if entry.reason == word(StaleUse::Renewal) {
+    let count = if entry.event.reason() == word(StaleUse::Renewal) {
         &mut holder.renewals
-    } else if entry.reason == word(StaleUse::Release) {
+    } else if entry.event.reason() == word(StaleUse::Release) {
         &mut holder.releases
     } else {
         &mut holder.fence_checks

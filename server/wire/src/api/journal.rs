@@ -35,6 +35,10 @@ pub struct Journal {
     /// Whether some events were counted without their lock or client, and so may match the filters
     /// or the scope without being listed.
     pub capped: bool,
+    /// The start of each outage that touches the period, oldest first, whichever kinds were asked
+    /// for. Events on the two sides of an outage do not belong together.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outage_starts: Vec<Time>,
     /// The periods for which the journal is incomplete, oldest first.
     pub gaps: Vec<JournalGap>,
     /// The ids of the members that do not respond now.
@@ -56,6 +60,7 @@ impl Journal {
             actions: Vec::new(),
             counts: Vec::new(),
             capped: false,
+            outage_starts: Vec::new(),
             gaps: Vec::new(),
             missing_nodes: Vec::new(),
         }
@@ -83,7 +88,7 @@ words! {
     /// The kind of a journal event.
     #[non_exhaustive]
     JournalKind {
-        /// The cluster had no leader, so nothing was granted, renewed or released. With the reason
+        /// No majority of the cluster had a leader, so nothing was granted, renewed or released. With the reason
         /// `unconfirmed`, the node that answers may only be cut off from the others. With the reason
         /// `standstill`, the leader `node` was frozen or committed nothing for 5 s or more.
         Outage = "outage",
@@ -122,7 +127,8 @@ words! {
         /// An operator did something else that the audit records.
         Action = "action",
         /// A credential was missing, not valid, or did not permit a request for a lock or a lease. The
-        /// reason is `unauthenticated`, `not_permitted` or `out_of_scope`.
+        /// reason is `unauthenticated`, `not_permitted` or `out_of_scope`, or `tls` for a request
+        /// that came without TLS.
         Access = "access",
     }
 }
@@ -170,6 +176,53 @@ words! {
     }
 }
 
+words! {
+    /// The reason why a node did not run.
+    #[non_exhaustive]
+    AbsenceCause {
+        /// It ended without shutting down.
+        Crash = "crash",
+        /// It shut down.
+        Stop = "stop",
+        /// Its process was frozen.
+        Freeze = "freeze",
+    }
+}
+
+/// A node that did not run during an outage, or during a part of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct AbsentNode {
+    /// The reason why a node did not run.
+    pub cause: AbsenceCause,
+    /// The id of the node.
+    pub node: u64,
+}
+
+impl AbsentNode {
+    /// A node that did not run for this reason.
+    #[must_use]
+    pub fn new(node: u64, cause: AbsenceCause) -> Self {
+        Self { cause, node }
+    }
+
+    /// Sentences such as "Nodes 1, 3 froze." for a sorted list, or `None` if it is empty.
+    #[must_use]
+    pub fn describe(nodes: &[Self]) -> Option<String> {
+        let sentences = nodes.chunk_by(|one, next| one.cause == next.cause).map(|alike| {
+            let noun = if alike.len() == 1 { "Node" } else { "Nodes" };
+            let ids = Vec::from_iter(alike.iter().map(|it| it.node.to_string()));
+            let verb = match alike[0].cause {
+                AbsenceCause::Crash => "crashed",
+                AbsenceCause::Stop => "shut down",
+                AbsenceCause::Freeze => "froze",
+            };
+            format!("{noun} {} {verb}.", ids.join(", "))
+        });
+        sentences.reduce(|text, next| format!("{text} {next}"))
+    }
+}
+
 /// A journal entry: one event, or several similar events.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
@@ -187,15 +240,21 @@ pub struct JournalEntry {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub others: bool,
     /// Whether this entry sums up the events for which the journal had no room. Long quiet periods
-    /// may lie between them, whereas no other entry counts events across a pause of 5 minutes. If
-    /// it is set, so is `others`.
+    /// may lie between them, whereas no other entry counts events across an outage or a pause of 5
+    /// minutes. If it is set, so is `others`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub scattered: bool,
     /// Whether an outage or a concern may have lasted longer than from `at` to `until`. That is so
     /// if an outage follows the loss of a node, which the others notice late, or if a concern
-    /// reaches the start or the end of the period, or was found by a lock or a client.
+    /// reaches the start or the end of the period.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub at_least: bool,
+    /// Whether an outage began while the expired grant was held, and so extended its lease.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub extended: bool,
+    /// The nodes that are known to have been down or frozen during an outage.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<AbsentNode>,
     /// The operation that was refused, if the event is a refusal and the operation is on record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<JournalOperation>,
@@ -205,7 +264,7 @@ pub struct JournalEntry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// The message of the policy, the error, the concern or the operator, if any. For an outage,
-    /// the nodes that were down or frozen.
+    /// `nodes` in words.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
     /// The id of the node, if the event concerns one.
@@ -306,6 +365,8 @@ impl JournalEntry {
             others: false,
             scattered: false,
             at_least: false,
+            extended: false,
+            nodes: Vec::new(),
             operation: None,
             reason: None,
             detail: None,

@@ -113,6 +113,8 @@ pub struct Problem<'a> {
 impl<'a> Problem<'a> {
     /// The `reason` of a `held` for a free lock whose job has already run.
     pub const ALREADY_RAN: &'static str = "already_ran";
+    /// The `reason` of a 403 for a request that came without TLS.
+    pub const TLS: &'static str = "tls";
     /// The `reason` of a 404 for a path that the API does not have.
     pub const NO_ROUTE: &'static str = "no_route";
     /// The `reason` of a 429 for a request that a policy allows only later.

@@ -193,6 +193,12 @@ pub struct About {
     /// The name of the affected binding, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub binding: Option<String>,
+    /// Whether `resource` is only the latest of the affected locks. It is not sent.
+    #[serde(skip)]
+    pub is_lock_an_example: bool,
+    /// Whether `client_id` is only the latest of the affected clients. It is not sent.
+    #[serde(skip)]
+    pub is_client_an_example: bool,
 }
 
 /// The severity of a concern.

@@ -37,7 +37,7 @@ pub(crate) struct Args {
     /// An optimised build of the server.
     #[arg(long)]
     leasehold_bin: PathBuf,
-    /// A `journal.redb` with a week in it. The test `a_week_fits` of the statistics writes one.
+    /// A `journal-2.redb` with a week in it. The test `a_week_fits` of the statistics writes one.
     #[arg(long)]
     journal: PathBuf,
     /// All data goes below this directory.
@@ -55,7 +55,7 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     std::fs::create_dir_all(&args.dir)?;
     let mut server = Server::builder(&args.leasehold_bin).inside(&args.dir).start();
     server.kill9();
-    let bytes = std::fs::copy(&args.journal, server.data_dir().join("journal.redb"))
+    let bytes = std::fs::copy(&args.journal, server.data_dir().join("journal-2.redb"))
         .with_context(|| args.journal.display().to_string())?;
     server.restart();
     let mut teams = JoinSet::new();

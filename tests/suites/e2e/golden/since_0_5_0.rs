@@ -57,8 +57,18 @@ fn the_journal_keeps_its_entries_and_figures() {
         assert_answers(&server, Some(admin_secret.as_str()), &dir.join(JOURNAL));
 
         let path = format!("/v1/journal?kind=outage&window_ms={}", HOUR_S * 1_000);
-        let journal = client_as("deputy", &server, &dir).get(&path).ok();
-        assert_eq!(journal["counts"][0]["kind"], "outage", "no node has run since: {journal}");
+        eventually("the time since the recording is an outage", || {
+            client_as("deputy", &server, &dir).get(&path).ok()["counts"][0]["kind"] == "outage"
+        });
+
+        // After a rollback, the earlier release has left its file again. Nothing counts twice.
+        let old = server.data_dir().join("journal.redb");
+        assert!(!old.exists());
+        server.kill9();
+        std::fs::copy(dir.join("journal.redb"), &old).expect("it is writable");
+        server.restart();
+        assert_answers(&server, Some(admin_secret.as_str()), &dir.join(JOURNAL));
+        assert!(!old.exists());
     }
 }
 

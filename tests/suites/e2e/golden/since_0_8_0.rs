@@ -65,13 +65,18 @@ fn assert_the_data_has_its_effect(server: &Server, dir: &Path) {
 }
 
 /// The node's last stop came after the recorded answer, so the journal may list that outage too.
+/// That release stored no time without a leader, but derived it, so such an outage is gone.
 fn assert_the_journal_has_the_recorded_outages(client: &mut Client, dir: &Path) {
-    let recorded = read_json(&dir.join(OUTAGES));
-    for (route, answer) in recorded.as_object().expect("answers by route") {
-        let mut journal = client.get(route).ok();
-        let entries = journal["entries"].as_array_mut().expect("it lists entries");
-        entries.retain(|entry| entry["at"].as_str() <= answer["to"].as_str());
-        assert_eq!(missing(&answer["entries"], &journal["entries"], route), None, "{journal}");
+    let mut recorded = read_json(&dir.join(OUTAGES));
+    for (route, answer) in recorded.as_object_mut().expect("answers by route") {
+        let expected = answer["entries"].as_array_mut().expect("it lists entries");
+        expected.retain(|entry| entry["kind"] == "crash" || entry["reason"] == "standstill");
+        eventually("the crash and the standstill are listed", || {
+            let mut journal = client.get(route).ok();
+            let entries = journal["entries"].as_array_mut().expect("it lists entries");
+            entries.retain(|entry| entry["at"].as_str() <= answer["to"].as_str());
+            missing(&answer["entries"], &journal["entries"], route).is_none()
+        });
     }
 }
 

@@ -1,5 +1,4 @@
-//! The troubles of a night, one after the other. Each ends with a grant, so every node that
-//! crashes is in use.
+//! The troubles of a night, one after the other. Each ends with a grant.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +24,7 @@ use crate::faults::{members, trial};
 
 /// Some of it remains when the checker has allowed for the sampling at both ends.
 const OUTAGE_MS: u64 = 3_200;
-/// After a minute without a request, a node is idle, and its next record says so.
+/// A whole step of the journal passes without a request.
 const IDLE_MS: u64 = MINUTE_MS + LOST_MS;
 /// An isolated follower has time to take its own trouble for an outage.
 const ISOLATED_MS: u64 = 9_000;
@@ -131,7 +130,14 @@ impl Night {
             Step::CrashLeader => self.crash_leader(),
             Step::CrashTwoAcrossMinute => self.crash_two_across_minute(),
             Step::CrashAfterIdling => self.crash_after_idling(),
-            Step::CrashAll => self.crash_all(),
+            Step::CrashAll => {
+                self.probe_for(SAMPLE_MS);
+                self.crash_all();
+            }
+            Step::CrashAllIdle => {
+                std::thread::sleep(Duration::from_millis(IDLE_MS));
+                self.crash_all();
+            }
             Step::StopAll => self.stop_all(),
             Step::FreezeLeader => self.freeze_leader(),
             Step::RemoveLeader => self.remove_leader(),
@@ -283,7 +289,6 @@ impl Night {
         sleep_until(next_minute_ms + LATE_MS);
     }
 
-    /// The first requests must put the nodes back in use.
     fn crash_after_idling(&mut self) {
         std::thread::sleep(Duration::from_millis(IDLE_MS));
         self.probe_for(LATE_MS);
@@ -293,7 +298,6 @@ impl Night {
     }
 
     fn crash_all(&mut self) {
-        self.probe_for(SAMPLE_MS);
         for id in self.random.shuffled(self.cluster.up()) {
             self.crash(id);
         }

@@ -19,6 +19,7 @@ pub(super) enum Step {
     CrashTwoAcrossMinute,
     CrashAfterIdling,
     CrashAll,
+    CrashAllIdle,
     StopAll,
     LoseQuorum,
     ReplaceMember,
@@ -39,7 +40,7 @@ impl Step {
         steps.push(Self::CrashLeader);
         let mut long = vec![Self::FloodRules, Self::HoldSyncs];
         // Each of these takes about a minute.
-        let mut slow = vec![Self::CrashAfterIdling];
+        let mut slow = vec![Self::CrashAfterIdling, Self::CrashAllIdle];
         if size == 1 {
             steps.push(Self::FreezeAll);
         } else {

@@ -1,0 +1,53 @@
+//! Records the events that nobody could record when they happened: a node's own crashes once it
+//! runs again, and an outage once a leader has ended it.
+
+use super::{Keeper, Shared};
+use crate::journal::absence;
+use crate::journal::period::Round;
+use std::time::Duration;
+
+/// A new leader asks the members this often, until a majority has told its absences. A member that
+/// has just started votes before its journal is open.
+const ASK_EVERY: Duration = Duration::from_millis(100);
+/// The leader then gives up, because a member with another format of the journal never answers.
+const ASKS_MAX: usize = 300;
+
+impl Keeper {
+    /// Each time that this node begins to serve, records the outage before that, if there was one.
+    /// It never returns.
+    pub(super) async fn keep_recording_outages(&self) {
+        let recorder = &self.shared.recorder;
+        loop {
+            recorder.has_begun_to_lead.notified().await;
+            for _ in 0..ASKS_MAX {
+                let mut round = self.fetch(true).await;
+                let voters = self.node.voters();
+                let told = voters.iter().filter(|id| round.witnesses.contains(id)).count();
+                if 2 * told > voters.len() {
+                    self.record_unclean_ends(&round);
+                    round.absences.retain(|absence| voters.contains(&absence.node));
+                    let is_complete = told == voters.len();
+                    recorder.record(&absence::outages(&round.absences, voters.len(), is_complete));
+                    break;
+                }
+                tokio::time::sleep(ASK_EVERY).await;
+            }
+        }
+    }
+
+    /// Records how this node's earlier runs have ended, unless that is on record. It waits for a
+    /// `round` that has brought nothing new, because a run whose end is still missing looks crashed.
+    pub(super) fn record_unclean_ends(&self, round: &Round) {
+        let Shared { store, saver, recorder, served_ms, .. } = &*self.shared;
+        if round.saving.is_some() || !saver.has_opened() {
+            return;
+        }
+        // In a cluster, the members have the segments that this node could not save.
+        let is_alone = self.node.other_members().is_empty();
+        let led_ms = if is_alone { *served_ms } else { 0 };
+        let contents = store.contents();
+        let mut events = contents.coverage.unclean_ends(recorder.run(), led_ms);
+        events.retain(|event| contents.timeline.lacks(event));
+        recorder.record(&events);
+    }
+}
