@@ -157,7 +157,7 @@ impl<T, K> Page<T, K> {
 }
 
 /// The grants and the tickets of a lock.
-fn items_on(lock: &Lock) -> impl Iterator<Item = Item> {
+pub(crate) fn items_on(lock: &Lock) -> impl Iterator<Item = Item> {
     let tickets = lock.queue.iter().flat_map(|queue| queue.all.keys());
     let grants = lock.holders.iter().map(Item::Grant);
     grants.chain(tickets.map(|(_, id)| Item::Ticket(*id)))
@@ -291,10 +291,14 @@ impl LockTable {
         if locks.next.is_some() || sizes.sum::<usize>() > FEW {
             return Box::new(of_client());
         }
-        let is_own = |item: &Item| self.item_of(*item).is_some_and(|(_, of)| of.client == *client);
+        let is_own = |item: &Item| self.is_item_of(client, *item);
         let items = locks.items.into_iter().flat_map(items_on).filter(is_own);
         let pieces = BTreeSet::from_iter(items.filter_map(|item| self.piece_of(item)));
         Box::new(pieces.into_iter().filter(move |piece| Some(*piece) > after))
+    }
+
+    pub(crate) fn is_item_of(&self, client: &ClientId, item: Item) -> bool {
+        self.item_of(item).is_some_and(|(_, owner)| owner.client == *client)
     }
 
     fn piece_of(&self, item: Item) -> Option<Piece> {

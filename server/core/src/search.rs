@@ -5,9 +5,9 @@
 //! position in the sort order stays the same meanwhile.
 
 use crate::ids::Token;
-use crate::list::{LockFilter, LocksAfter, Page, Slice};
+use crate::list::{LockFilter, LocksAfter, Page, SCAN_MAX, Slice, items_on};
 use crate::machine::LockTable;
-use crate::name::ResourceName;
+use crate::name::{ClientId, ResourceName};
 use crate::state::{Item, Lock};
 use crate::view::LockView;
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,6 +71,11 @@ enum Source {
 #[derive(Debug, Clone)]
 pub struct LockSearch {
     filter: LockFilter,
+    /// The client that must hold or await each lock, if the search reads the locks of all clients.
+    /// `filter` has no client then.
+    client: Option<ClientId>,
+    /// How many holders and waiters the last step has compared with `client`.
+    compared: usize,
     /// The text that the names must contain, in lower case.
     text: String,
     order: LockOrder,
@@ -110,8 +115,19 @@ impl LockSearch {
             LockOrder::Oldest | LockOrder::Newest => &[Source::Grants, Source::Unsorted],
         };
         let (text, rank) = (lower_case(text), after.as_ref().map_or(0, |(rank, _)| *rank));
-        let best = BTreeMap::new();
-        Self { filter, text, order, after, limit, sources, rank, position: None, best }
+        Self {
+            filter,
+            client: None,
+            compared: 0,
+            text,
+            order,
+            after,
+            limit,
+            sources,
+            rank,
+            position: None,
+            best: BTreeMap::new(),
+        }
     }
 
     /// Returns a search that finds the same page in another way, if that way may need fewer steps.
@@ -121,8 +137,20 @@ impl LockSearch {
     /// A search by the age of grants reads the grants of all locks until its page is full, which
     /// takes long if few locks match the filter. The alternative reads only the matching locks, and
     /// sorts them.
+    ///
+    /// A search for one client reads and sorts all locks of that client, which takes long if it has
+    /// many. The alternative reads everybody's locks in the order of the list, and keeps the
+    /// client's until the page is full. It gives up if the locks of one step have too many holders
+    /// and waiters to check, so the caller must not rely on the alternative alone.
     #[must_use]
     pub fn alternative(&self) -> Option<Self> {
+        // A list of awaited locks reads only the client's tickets, so it needs no alternative.
+        if self.filter.client.is_some() && !self.filter.awaited {
+            let mut filter = self.filter.clone();
+            let client = filter.client.take();
+            let of_all = Self::new(filter, &self.text, self.order, self.after.clone(), self.limit);
+            return Some(Self { client, ..of_all });
+        }
         let may_be_cheaper = self.sources.contains(&Source::Grants) && self.filter.skips_names();
         may_be_cheaper.then(|| Self { sources: &[Source::All], ..self.clone() })
     }
@@ -130,6 +158,10 @@ impl LockSearch {
     /// Continues the search by reading up to `entries` index entries; 0 counts as 1. Returns the
     /// page once it is complete, and `None` if another step is needed.
     pub fn step(&mut self, table: &LockTable, entries: usize) -> Option<Slice<LockView, SortKey>> {
+        if self.has_given_up() {
+            return None;
+        }
+        self.compared = 0;
         if let Some((&source, rest)) = self.sources.split_first() {
             let ended = match source {
                 Source::Grants => self.read_grants(table, entries.max(1)),
@@ -141,7 +173,12 @@ impl LockSearch {
                 self.sources = rest;
             }
         }
-        self.sources.is_empty().then(|| self.take_page())
+        (self.sources.is_empty() && !self.has_given_up()).then(|| self.take_page())
+    }
+
+    /// Whether the last step has stopped looking for `client`, and so may have missed a lock.
+    fn has_given_up(&self) -> bool {
+        self.compared >= SCAN_MAX
     }
 
     /// Reads up to `entries` grants in the order of the list, and adds their locks to the page if
@@ -163,6 +200,8 @@ impl LockSearch {
                 && self.finds(name)
                 && let Some(lock) = table.state.locks.get(name)
                 && self.filter.matches(table, name, lock)
+                // Look for the client once in a shared lock, and not again at each of its grants.
+                && (self.client.is_none() || self.order.rank(lock) == self.rank)
             {
                 self.offer(table, name, lock, None);
             }
@@ -178,7 +217,10 @@ impl LockSearch {
         if source == Source::Names {
             let start = self.after.clone().filter(|(rank, _)| *rank == UNRANKED);
             filter.after = filter.after.or(start.map(|(_, name)| LocksAfter::Name(name)));
-            wanted = self.limit + 1 - self.best.len();
+            // With a client, `offer` rejects some locks, so we cannot tell how many are needed.
+            if self.client.is_none() {
+                wanted = self.limit + 1 - self.best.len();
+            }
         } else if source == Source::Unsorted {
             filter.contended |= filter.client.is_none();
         }
@@ -203,11 +245,22 @@ impl LockSearch {
         let key = (self.order.rank(lock), name.clone());
         let worst = self.best.keys().next_back().filter(|_| self.is_full());
         if Some(&key) > self.after.as_ref() && worst.is_none_or(|worst| key < *worst) {
+            let item = item.or_else(|| self.find_client(table, lock));
+            if self.client.is_some() && item.is_none() {
+                return;
+            }
             self.best.insert(key, table.listed(name, lock, item));
             if self.best.len() > self.limit + 1 {
                 self.best.pop_last();
             }
         }
+    }
+
+    /// The first grant of `client` on the lock, or else its first ticket there.
+    fn find_client(&mut self, table: &LockTable, lock: &Lock) -> Option<Item> {
+        let client = self.client.as_ref()?;
+        let items = items_on(lock).take(SCAN_MAX - self.compared);
+        items.inspect(|_| self.compared += 1).find(|item| table.is_item_of(client, *item))
     }
 
     fn take_page(&mut self) -> Slice<LockView, SortKey> {

@@ -211,6 +211,53 @@ fn a_client_with_many_locks_is_found_under_a_rare_prefix_without_reading_them() 
     }
 }
 
+/// Runs a search for up to 100 steps of 100 entries. Returns the number of steps and the page's
+/// names, or `None` if it has not finished.
+fn run_search(table: &LockTable, mut search: LockSearch) -> Option<(usize, Vec<String>)> {
+    let (steps, page) = (1..=100).find_map(|n| Some((n, search.step(table, 100)?)))?;
+    Some((steps, page.items.iter().map(|lock| lock.resource.to_string()).collect()))
+}
+
+fn search_of_bulk(order: LockOrder) -> LockSearch {
+    let filter = LockFilter { client: ClientId::parse("bulk").ok(), ..LockFilter::default() };
+    LockSearch::new(filter, "", order, None, 20)
+}
+
+#[test]
+fn a_sorted_page_of_a_client_with_many_locks_does_not_read_them_all() {
+    use LockOrder::{Name, Newest, Oldest, Waiters, Waiting};
+    let mut table = LockTable::new(Limits::default());
+    for n in 0..4_000 {
+        let client = if n % 2 == 0 { "bulk" } else { "other" };
+        let acquire = format!("acquire held/{} by={client} lease={:x} ttl=60000", mixed(n), n + 1);
+        table.apply(HEADER, &[command(&acquire)]);
+    }
+    let wait = format!("acquire held/{} by=bulk lease=ffff ttl=60000 wait", mixed(1));
+    table.apply(HEADER, &[command(&wait)]);
+    for order in [Name, Waiters, Waiting, Oldest, Newest] {
+        let search = search_of_bulk(order);
+        let alternative = search.alternative().expect("a client's search has an alternative");
+        let (_, expected) = run_search(&table, search).expect("the search ends");
+        let (steps, names) = run_search(&table, alternative).expect("the alternative ends");
+        assert_eq!((names.len(), &names), (20, &expected), "{order:?}");
+        assert!(steps <= 2, "{order:?} took {steps} steps");
+    }
+}
+
+#[test]
+fn the_alternative_search_gives_up_instead_of_missing_a_client_among_very_many_holders() {
+    let mut table = LockTable::new(Limits::default());
+    for n in 1..=10_000 {
+        let acquire = format!("acquire x by=c{n} lease={n:x} ttl=60000 shared");
+        table.apply(HEADER, &[command(&acquire)]);
+    }
+    table.apply(HEADER, &[command("acquire x by=bulk lease=ffff ttl=60000 shared")]);
+    let search = search_of_bulk(LockOrder::Name);
+    let alternative = search.alternative().expect("a client's search has an alternative");
+    assert_eq!(run_search(&table, alternative), None);
+    assert_eq!(run_search(&table, search), Some((1, vec!["x".to_owned()])));
+}
+
 #[test]
 fn a_page_costs_what_it_shows_however_much_there_is_beside_it() {
     // Adds one client's hundred locks, twenty of them contended, and clients that have only ended
