@@ -31,8 +31,8 @@ const DOMAIN_SKIP_COST: usize = 10;
 /// The most grants and tickets of a client id that are checked to decide whether an owner is within
 /// a scope.
 const OWNER_ITEMS_MAX: usize = 256;
-/// If a filter leaves at most this many locks, grants and tickets, a list of one client's locks
-/// reads those instead of a larger number of the client's items.
+/// If a filter leaves at most this many locks, grants and tickets, a list for one client reads
+/// those instead of a larger number of the client's items.
 const FEW: usize = 256;
 /// The most holders that a list shows for each lock.
 const HOLDERS_SHOWN: usize = 8;
@@ -270,9 +270,6 @@ impl LockTable {
 
     /// The client's items after the cursor, in their order. Items on locks that do not match
     /// `filter` may be left out.
-    ///
-    /// One client id may hold very many locks. A search for it in a small scope or under a rare
-    /// prefix would read them all, so that search begins with the few matching locks instead.
     fn pieces_to_scan<'a>(
         &'a self,
         client: &'a ClientId,
@@ -282,19 +279,31 @@ impl LockTable {
         if filter.awaited {
             return Box::new(self.state.index.tickets_of(client, after));
         }
-        let of_client = || self.state.index.items_of(client, after);
-        if of_client().nth(FEW).is_none() {
-            return Box::new(of_client());
+        match self.few_pieces(client, filter) {
+            Some(few) => Box::new(few.into_iter().filter(move |piece| Some(*piece) > after)),
+            None => Box::new(self.state.index.items_of(client, after)),
         }
+    }
+
+    /// The client's items on the locks that match `filter`, if the client has many items and those
+    /// locks have few. With `None`, the caller should scan the client's items.
+    ///
+    /// One client id may hold very many locks. A search for it in a small scope or under a rare
+    /// prefix would read them all, so that search begins with the few matching locks instead.
+    pub(crate) fn few_pieces(
+        &self,
+        client: &ClientId,
+        filter: &LockFilter,
+    ) -> Option<BTreeSet<Piece>> {
+        self.state.index.items_of(client, None).nth(FEW)?;
         let locks = self.locks_by_name(filter, Page::bounded(FEW, FEW), |_, lock| Some(lock));
         let sizes = locks.items.iter().map(|lock| lock.holders.len() + lock.queue_len());
         if locks.next.is_some() || sizes.sum::<usize>() > FEW {
-            return Box::new(of_client());
+            return None;
         }
         let is_own = |item: &Item| self.is_item_of(client, *item);
         let items = locks.items.into_iter().flat_map(items_on).filter(is_own);
-        let pieces = BTreeSet::from_iter(items.filter_map(|item| self.piece_of(item)));
-        Box::new(pieces.into_iter().filter(move |piece| Some(*piece) > after))
+        Some(items.filter_map(|item| self.piece_of(item)).collect())
     }
 
     pub(crate) fn is_item_of(&self, client: &ClientId, item: Item) -> bool {

@@ -6,7 +6,7 @@
 
 use crate::ids::Token;
 use crate::index::Piece;
-use crate::list::{SCAN_MAX, Slice};
+use crate::list::{LockFilter, SCAN_MAX, Slice};
 use crate::machine::LockTable;
 use crate::name::{ClientId, ResourceName};
 use crate::outcome::Grant;
@@ -60,19 +60,34 @@ impl LockTable {
     /// A page of a client's live grants below the cursor `before`. Grants on explicit leases, which
     /// can hold many locks, come first. Then come the grants that have a lease of their own. Within
     /// each kind, the highest token is first.
+    ///
+    /// `locks` and `at_ms` only shorten the scan: grants on other locks, and those made after that
+    /// time, may be skipped. So `wanted` must reject them too.
     pub fn newest_grants_of(
         &self,
         client: &ClientId,
+        locks: &LockFilter,
         before: Option<Piece>,
+        at_ms: Option<u64>,
         limit: usize,
         wanted: impl Fn(&Grant) -> bool,
     ) -> Slice<Arc<Grant>, Piece> {
-        let all = self.state.index.items_of_downwards(client, before);
-        let grants = all.map(|piece| match piece.item() {
+        let with_grant = |piece: Piece| match piece.item() {
             Item::Grant(token) => (piece, self.state.grants.get(&token)),
             Item::Ticket(_) => (piece, None),
-        });
-        cut(grants, limit, wanted)
+        };
+        if let Some(few) = self.few_pieces(client, locks) {
+            let below = few.into_iter().rev().filter(|piece| before.is_none_or(|it| *piece < it));
+            return cut(below.map(with_grant), limit, wanted);
+        }
+        let later = self.first_granted_after(at_ms.unwrap_or(u64::MAX));
+        let of_kind = |single: bool| {
+            let [start, end] = [Token(0), later].map(|it| Piece::new(Item::Grant(it), single));
+            let end = before.map_or(end, |before| before.min(end));
+            let below = self.state.index.items_of_downwards(client, Some(end));
+            below.take_while(move |piece| *piece >= start)
+        };
+        cut(of_kind(false).chain(of_kind(true)).map(with_grant), limit, wanted)
     }
 }
 
@@ -100,7 +115,6 @@ mod tests {
     use crate::command::{Acquire, Basis, Command, GrantRef, Header, Mode};
     use crate::ids::LeaseId;
     use crate::limits::Limits;
-    use crate::list::LockFilter;
     use crate::name::{Owner, Principal};
     use crate::search::{LockOrder, LockSearch};
 

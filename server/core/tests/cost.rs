@@ -258,6 +258,44 @@ fn the_alternative_search_gives_up_instead_of_missing_a_client_among_very_many_h
     assert_eq!(run_search(&table, search), Some((1, vec!["x".to_owned()])));
 }
 
+/// A table in which `bulk` has got a lock in each of 2,000 milliseconds. Grant `n` has the token
+/// `n`. Every third is on the lease `a`, and each other has the single lease `0x100 + n`. Grants
+/// 400, 800, 1,200, 1,600 and 2,000 are under `rare/`.
+fn table_of_bulk() -> LockTable {
+    let mut table = LockTable::new(Limits::default());
+    table.apply(HEADER, &[command("open a by=bulk ttl=60000")]);
+    for n in 1..=2_000 {
+        let domain = if n % 400 == 0 { "rare" } else { "busy" };
+        let single = format!("lease={:x} ttl=60000", 0x100 + n);
+        let lease = if n % 3 == 0 { "on=a" } else { single.as_str() };
+        let acquire = command(&format!("acquire {domain}/{n} by=bulk {lease}"));
+        table.apply(Header { at_ms: HEADER.at_ms + n, ..HEADER }, &[acquire]);
+    }
+    table
+}
+
+#[test]
+fn the_grants_of_a_client_under_a_rare_prefix_or_at_an_early_time_are_read_alone() {
+    let (table, bulk) = (table_of_bulk(), ClientId::parse("bulk").expect("legal client"));
+    // Every grant that the scan reads is wanted, so the pages show what it has read.
+    let tokens_read = |locks: &LockFilter, at_ms: Option<u64>| {
+        let (mut tokens, mut before) = (Vec::new(), None);
+        loop {
+            let page = table.newest_grants_of(&bulk, locks, before, at_ms, 2, |_| true);
+            tokens.extend(page.items.iter().map(|grant| grant.token.0));
+            before = page.next;
+            if before.is_none() {
+                return tokens;
+            }
+        }
+    };
+    let rare = LockFilter { prefix: Some("rare/".to_owned()), ..LockFilter::default() };
+    assert_eq!(tokens_read(&rare, None), [1_200, 2_000, 1_600, 800, 400]);
+    let all = LockFilter::default();
+    assert_eq!(tokens_read(&all, Some(HEADER.at_ms + 9)), [9, 6, 3, 8, 7, 5, 4, 2, 1]);
+    assert_eq!(tokens_read(&all, None).len(), 2_000);
+}
+
 #[test]
 fn a_page_costs_what_it_shows_however_much_there_is_beside_it() {
     // Adds one client's hundred locks, twenty of them contended, and clients that have only ended

@@ -65,11 +65,15 @@ impl GrantsFilter {
         both.is_some_and(|(resource, prefix)| !resource.as_str().starts_with(prefix))
     }
 
+    fn locks(&self) -> LockFilter {
+        let (scope, prefix) = (self.scope.clone(), self.prefix.clone());
+        LockFilter { scope, prefix, ..LockFilter::default() }
+    }
+
     /// If the scope or the prefix selects only a few locks, collects their grants in a list, a
     /// [`Census`]. That is cheaper than scanning the grants of all other locks for them.
     fn census(&self, table: &LockTable) -> Option<Census> {
-        let (scope, prefix) = (self.scope.clone(), self.prefix.clone());
-        let locks = LockFilter { scope, prefix, ..LockFilter::default() };
+        let locks = self.locks();
         locks.skips_names().then(|| Census::take(table, &locks, CENSUS_MAX))?
     }
 
@@ -428,7 +432,8 @@ fn live(
                 Some(PageEnd::Of(piece)) => Some(piece),
                 _ => None,
             };
-            let slice = table.newest_grants_of(client, before, limit, wanted);
+            let locks = filter.locks();
+            let slice = table.newest_grants_of(client, &locks, before, filter.to_ms, limit, wanted);
             (slice.items, slice.next.map(PageEnd::Of))
         }
         (_, None, None) => {
