@@ -19,7 +19,7 @@ use crate::name::{ClientId, DEFAULT_DOMAIN, Owner, ResourceName};
 use crate::scope::Scope;
 use crate::state::{Content, Item, Lock, State};
 use crate::view::{LeaseView, LockView};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -463,8 +463,50 @@ impl LockTable {
         after: Option<LeasesAfter>,
         limit: usize,
     ) -> Slice<LeaseView, LeasesAfter> {
+        self.page_of_leases(self.lease_ids(client, after), limit)
+    }
+
+    /// The single leases of a client in `scope`, if the client has many items and the scope has
+    /// few. [`LockTable::leases_among`] can then list them without reading the client's others.
+    #[must_use]
+    pub fn few_single_leases(
+        &self,
+        client: &ClientId,
+        scope: &Scope,
+    ) -> Option<BTreeMap<Piece, LeaseId>> {
+        let filter = LockFilter { scope: scope.clone(), ..LockFilter::default() };
+        let single = self.few_pieces(client, &filter)?.into_iter().filter(|piece| piece.single());
+        Some(single.filter_map(|piece| Some((piece, self.lease_of(piece.item())?))).collect())
+    }
+
+    /// Like [`LockTable::leases`] for one client, with the same order and cursors. It lists all
+    /// explicit leases of the client, but of its single leases only those in `single`.
+    #[must_use]
+    pub fn leases_among(
+        &self,
+        client: &ClientId,
+        single: &BTreeMap<Piece, LeaseId>,
+        after: Option<LeasesAfter>,
+        limit: usize,
+    ) -> Slice<LeaseView, LeasesAfter> {
+        let all = self.lease_ids(Some(client), after);
+        let explicit = all.take_while(|(key, _)| matches!(key, LeasesAfter::Lease(_)));
+        let from = match after {
+            Some(LeasesAfter::Piece(piece)) => Bound::Excluded(piece),
+            _ => Bound::Unbounded,
+        };
+        let single = single.range((from, Bound::Unbounded));
+        let single = single.map(|(piece, id)| (LeasesAfter::Piece(*piece), *id));
+        self.page_of_leases(explicit.chain(single), limit)
+    }
+
+    fn page_of_leases(
+        &self,
+        ids: impl Iterator<Item = (LeasesAfter, LeaseId)>,
+        limit: usize,
+    ) -> Slice<LeaseView, LeasesAfter> {
         let mut page = Page::new(limit);
-        for (key, id) in self.lease_ids(client, after) {
+        for (key, id) in ids {
             if page.is_spent() || !page.advance(key, self.lease_view(id, 0)) {
                 return page.cut();
             }

@@ -297,6 +297,26 @@ fn the_grants_of_a_client_under_a_rare_prefix_or_at_an_early_time_are_read_alone
 }
 
 #[test]
+fn the_leases_of_a_client_in_a_small_scope_are_read_without_its_other_single_leases() {
+    let (table, bulk) = (table_of_bulk(), ClientId::parse("bulk").expect("legal client"));
+    let few = |part: &str| table.few_single_leases(&bulk, &Scope::of([part.to_owned()]));
+    assert!(few("busy/").is_none());
+    let single = few("rare/").expect("the scope is small");
+    let mut after = None;
+    for (id, has_next) in [
+        (0xa, true),
+        (0x100 + 400, true),
+        (0x100 + 800, true),
+        (0x100 + 1_600, true),
+        (0x100 + 2_000, false),
+    ] {
+        let page = table.leases_among(&bulk, &single, after, 1);
+        assert_eq!((page.items[0].id, page.next.is_some()), (LeaseId(id), has_next));
+        after = page.next;
+    }
+}
+
+#[test]
 fn a_page_costs_what_it_shows_however_much_there_is_beside_it() {
     // Adds one client's hundred locks, twenty of them contended, and clients that have only ended
     // requests.

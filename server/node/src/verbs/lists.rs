@@ -379,8 +379,14 @@ impl Node {
     ) -> Result<AtRevision<Page<LeaseStatus>>, Failure> {
         self.confirm_read(stale).await?;
         let LeasesFilter { scope, principals, client, limit, after } = &filter;
-        let mut census = None;
+        let (mut census, mut few) = (None, None);
         let list = |table: &LockTable, after, limit| {
+            if let Some(client) = client
+                && let Some(single) =
+                    few.get_or_insert_with(|| table.few_single_leases(client, scope))
+            {
+                return table.leases_among(client, single, after, limit);
+            }
             let take = || census_for(table, scope, client.as_ref());
             match census.get_or_insert_with(take) {
                 Some(census) => census.next_lease(table, principals, after),
