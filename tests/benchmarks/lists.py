@@ -118,12 +118,6 @@ class Case:
             return "the audit log"
         if page in ("journal", ""):
             return "up to 5,000 audit records of the period"
-        is_narrowed = len(query) > 1 or self.scope != "all"
-        has_few_locks = self.scope == "quiet" or query.get("prefix") == "busy/rare-"
-        if page == "locks" and has_few_locks:
-            return None
-        if query.get("client_id") == "bulk" and is_narrowed and "how" not in query:
-            return "all that the client holds"
         return None
 
 
