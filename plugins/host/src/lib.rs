@@ -34,4 +34,4 @@ pub use engine::{
     Chain, Inquiry, Judged, Lacks, LastVerdicts, LoadParts, Occasion, Offline, Options, Policies,
     Question, ReadsPrevious, Redaction, Ruling, Survey, Terms, Trial, VerdictCounter, add_states,
 };
-pub use refusal::Refusal;
+pub use refusal::{Refusal, refused_settings};

@@ -8,7 +8,7 @@
 
 use super::Policies;
 use crate::catalog::prepare;
-use crate::refusal::{Refusal, invalid_policy, quoted, unavailable};
+use crate::refusal::{Refusal, invalid_policy, quoted, refused_settings, unavailable};
 use crate::sandbox::{Failure, FailureKind, Needs, Policy, Prepared};
 use leasehold_wire::api::{
     Binding, BindingMatches, BindingMode, BindingRevision, Code, PolicyInput, PolicyTested,
@@ -167,7 +167,8 @@ fn accept(policy: &Policy, settings: &Prepared, title: &str) -> Result<Needs, Re
     if !problems.is_empty() {
         let lines: Vec<_> =
             problems.iter().map(|(key, message)| format!("{}: {message}", quoted(key))).collect();
-        return Err(invalid_policy(format!("{title} refuses the settings: {}", lines.join("; "))));
+        let detail = format!("{title} refuses the settings: {}", lines.join("; "));
+        return Err(refused_settings(detail, &problems));
     }
     policy.needs(settings).map_err(|failure| failed("prepare", failure))
 }

@@ -184,6 +184,10 @@ fn rejected(why: &Rejection, file: &[u8]) -> ApiError {
     }
     let mut problem = Problem::new(422, Code::InvalidPolicy, detail).with_reason(why.step.name());
     problem.max = why.problems.iter().find_map(|problem| problem.limit);
+    for found in &why.problems {
+        let message = found.message.clone();
+        problem.problems.push(api::PolicyProblem { message, ..api::PolicyProblem::default() });
+    }
     problem.into()
 }
 

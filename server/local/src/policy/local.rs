@@ -12,6 +12,7 @@ use leasehold_cli::Failure;
 use leasehold_cli::escape::escape;
 use leasehold_cli::output;
 use leasehold_cli::policy::{Bench, Context, LocalPolicy, Test, input, point_at_mistakes, render};
+use leasehold_policy_host::refused_settings;
 use leasehold_policy_host::sandbox::{self, Cache, Evaluation, Policy, Prepared, Sandbox};
 use leasehold_wire::api::{Code, PolicyFacts, PolicyInput, Problem, Settings, Time};
 use serde_json::{Value, json};
@@ -171,7 +172,8 @@ pub(super) fn prepare(policy: &Policy, settings: &Settings) -> Result<Prepared, 
         return Ok(prepared);
     }
     let each: Vec<_> = problems.iter().map(|(key, why)| format!("`{key}`: {why}")).collect();
-    Err(invalid(format!("the policy refuses its settings: {}", each.join("; "))))
+    let detail = format!("the policy refuses its settings: {}", each.join("; "));
+    Err(leasehold_client::api::Error::from(*refused_settings(detail, &problems)).into())
 }
 
 fn invalid(detail: String) -> Failure {

@@ -133,7 +133,7 @@ pub use policy_version::{
     Policy, PolicyCheck, PolicyDeleted, PolicyOnNode, PolicyState, PolicyUploaded, PolicyVersion,
     Tier,
 };
-pub use problem::{CycleStep, Problem};
+pub use problem::{CycleStep, PolicyProblem, Problem};
 pub use refusals::{DomainRefusals, Refusal, RefusalKind, RefusalReason, Refusals};
 pub use rehearsal::{
     Affected, Backtest, BacktestChange, Backtested, Coverage, CoverageGap, PolicyTested, Present,

@@ -108,6 +108,10 @@ pub struct Problem<'a> {
     /// The run that the acquire would repeat. Present only with the reason `already_ran`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<Box<Run<'a>>>,
+    /// The faults of an uploaded policy, or of the settings that a policy has refused. Present only
+    /// with `invalid_policy`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<PolicyProblem>,
 }
 
 impl<'a> Problem<'a> {
@@ -190,6 +194,35 @@ impl<'a> Problem<'a> {
     pub fn with_retry_after_ms(mut self, after_ms: u64) -> Self {
         self.retry_after_ms = Some(after_ms);
         self
+    }
+}
+
+/// One fault of an uploaded policy, or of a policy's setting.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct PolicyProblem {
+    /// The key of the setting. Absent for a fault of an upload.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub setting: Option<String>,
+    /// The number of the item that `line` refers to, from 1. Present only if the setting is a list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule: Option<usize>,
+    /// The line in the setting's text, from 1. Absent if the policy names no position.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub line: Option<usize>,
+    /// The position in that line, in Unicode code points from 1. Present only with `line`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub column: Option<usize>,
+    /// A human-readable description of the fault, without the setting and the position.
+    pub message: String,
+}
+
+impl PolicyProblem {
+    /// The line that has the fault, and the index of the faulty character in it. `text` is the
+    /// setting's text, or its item `rule`. The index is past the end if something is missing there.
+    #[must_use]
+    pub fn place_in<'t>(&self, text: &'t str) -> Option<(&'t str, usize)> {
+        let line = text.split('\n').nth(self.line?.checked_sub(1)?)?;
+        Some((line, self.column?.checked_sub(1)?))
     }
 }
 

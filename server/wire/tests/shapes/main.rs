@@ -175,6 +175,13 @@ fn a_problem_with_every_field() {
     problem.current = Some("7".into());
     problem.request_id = Some("r-1".into());
     problem.retry_after_ms = Some(1_000);
+    problem.problems = vec![PolicyProblem {
+        setting: Some("rules".into()),
+        rule: Some(2),
+        line: Some(1),
+        column: Some(9),
+        message: "expected a value".into(),
+    }];
     check("problem_most", &problem);
 }
 

@@ -57,6 +57,8 @@ fn mistakes(server: &Server) {
     let args = ["policy", "bind", "approval", "--rule", MISSPELT, "--output", "json"];
     let problem: Value = serde_json::from_str(&expect_exit(server, &args, 64)).expect("it is JSON");
     assert_eq!(problem["code"], "invalid_policy");
+    let place = ["setting", "rule", "line", "column"].map(|key| &problem["problems"][0][key]);
+    assert_eq!(json!(place), json!(["rules", 1, 1, 9]));
 
     let file = format!("[bindings.b]\npattern = 'a'\nrules = [{{ rule = \"{MISSPELT}\" }}]");
     let said = with_file(file, &[], |args| expect_exit(server, args, 64));

@@ -197,7 +197,8 @@ fn settings_that_the_policy_refuses_are_named() -> Test {
     let (fields, problem) =
         (json!({"settings": {"max": 0}, "mode": "shadow"}), "`max`: is too low");
     let next = node.store.bind("p", fields)?.current;
-    refused(node.policies.check_settings(&next), 422, problem);
+    let refusal = refused(node.policies.check_settings(&next), 422, problem);
+    assert_eq!(json!(refusal.problems), json!([{"setting": "max", "message": "is too low"}]));
     refused(backtest(&node, 1, json!({"settings": next.settings})), 422, problem);
     let test = TestPolicy::new(Default::default(), next.settings);
     refused(node.policies.test("p", 1, test), 422, problem);
