@@ -9,7 +9,7 @@ use crate::duration::human;
 use crate::escape::escape;
 use crate::{exit, holder, when};
 use leasehold_client::Error;
-use leasehold_wire::api::{Code, Problem, Run};
+use leasehold_wire::api::{Code, PolicyProblem, Problem, Run};
 use serde_json::json;
 use std::io;
 
@@ -95,6 +95,14 @@ impl Failure {
         let line: Vec<_> =
             std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
         crate::typed::with_flag(self.detail(), field.unwrap_or_default(), &line)
+    }
+
+    /// The faults that were found in a policy or in its settings.
+    pub(crate) fn policy_problems(&self) -> &[PolicyProblem] {
+        match self {
+            Self::Service(error) if let Some(problem) = error.problem() => &problem.problems,
+            _ => &[],
+        }
     }
 
     /// The failure as JSON: the service's problem if there is one, or else `code` and `detail`.

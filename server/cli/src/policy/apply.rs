@@ -298,7 +298,7 @@ async fn check_all(
             {
                 failure
             }
-            _ => declared.wrong(&(failure.detail() + UNCHANGED)),
+            _ => declared.refused(&(failure.detail() + UNCHANGED), failure.policy_problems()),
         })?;
         steps.push(step);
     }

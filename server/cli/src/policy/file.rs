@@ -9,7 +9,7 @@
 //! `not_before` and `max_ttl`, which are short for the settings of the built-in policy `cel`.
 
 use super::args::{Named, named};
-use super::mistakes::point_at_mistakes;
+use super::mistakes::with_excerpts;
 use super::rules::{self, Rule, RuleSet};
 use super::{domains, input};
 use crate::failure::Failure;
@@ -18,7 +18,8 @@ use leasehold_wire::api::binding::BINDINGS_MAX;
 use leasehold_wire::api::pattern::{Pattern, doubt};
 use leasehold_wire::api::policy_version::{NAME_ALLOWED, is_name};
 use leasehold_wire::api::{
-    BindingMode, BindingRole, CountBy, OnFailure, PolicyVersion, SetBinding, Settings,
+    BindingMode, BindingRole, CountBy, OnFailure, PolicyProblem, PolicyVersion, SetBinding,
+    Settings,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -282,11 +283,16 @@ impl Declared {
         Ok(binding)
     }
 
-    /// A failure that says `why` after the binding's file, line and name. If `why` names a position
-    /// in a CEL rule, it also shows that line of the rule.
+    /// A failure that says `why` after the binding's file, line and name.
     #[must_use]
     pub fn wrong(&self, why: &str) -> Failure {
-        point_at_mistakes(wrong(&self.path, self.line, &self.name, why), &self.written.settings)
+        wrong(&self.path, self.line, &self.name, why)
+    }
+
+    /// Like [`Self::wrong`], and also shows the lines of the settings that have `problems`.
+    #[must_use]
+    pub fn refused(&self, why: &str, problems: &[PolicyProblem]) -> Failure {
+        with_excerpts(self.wrong(why), problems, &self.written.settings)
     }
 }
 

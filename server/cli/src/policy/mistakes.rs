@@ -1,47 +1,38 @@
-//! Adds to an error about a CEL expression the line that is wrong, with a caret under the column.
-//!
-//! The policy `cel` reports a position only as part of its error message. So this file parses that
-//! message, and looks the expression up in the settings that were refused.
+//! Adds to an error about a setting, such as a CEL rule, the line that is wrong, with a caret under
+//! the column.
 
-use super::rules::{MAX_TTL, MESSAGE_EXPRESSIONS, NOT_BEFORE, RULES, texts};
+use super::rules::texts;
 use crate::escape::escape;
 use crate::failure::Failure;
-use leasehold_wire::api::Settings;
+use leasehold_wire::api::{PolicyProblem, Settings};
 
 /// The most characters that are shown of a line. If the terminal wrapped it, the caret would point
 /// at the wrong place.
 const WIDTH: usize = 70;
 
-/// Adds an excerpt for each position in `settings` that the message of `failure` names. A failure
-/// that names none is returned unchanged.
+/// Adds an excerpt for each position in `settings` that `failure` names. A failure that names none
+/// is returned unchanged.
 #[must_use]
 pub fn point_at_mistakes(failure: Failure, settings: &Settings) -> Failure {
-    let detail = failure.detail();
-    let excerpts: String = detail.split("; ").filter_map(|one| excerpt(one, settings)).collect();
+    let problems = failure.policy_problems().to_vec();
+    with_excerpts(failure, &problems, settings)
+}
+
+/// Adds an excerpt of `settings` for each of the `problems` that has a position.
+pub(super) fn with_excerpts(
+    failure: Failure,
+    problems: &[PolicyProblem],
+    settings: &Settings,
+) -> Failure {
+    let excerpts: String = problems.iter().filter_map(|one| excerpt(one, settings)).collect();
     if excerpts.is_empty() { failure } else { Failure::WithExcerpt(Box::new(failure), excerpts) }
 }
 
-/// The excerpt for one part of the message. After the setting's key, that part reads `rule N, line
-/// L, column C: ...` for a list of expressions, and `line L, column C: ...` for a single one. The
-/// numbers count from 1.
-fn excerpt(problem: &str, settings: &Settings) -> Option<String> {
-    let index = |number: &str| number.parse::<usize>().ok()?.checked_sub(1);
-    let in_list = |list| Some((list, problem.split_once(&format!("`{list}`: rule "))?.1));
-    let single = |key| Some((key, problem.split_once(&format!("`{key}`: line "))?.1));
-    let (expression, position) = match [RULES, MESSAGE_EXPRESSIONS].into_iter().find_map(in_list) {
-        Some((list, rest)) => {
-            let (rule, position) = rest.split_once(", line ")?;
-            (texts(settings, list).get(index(rule)?)?, position)
-        }
-        None => {
-            let (key, position) = [NOT_BEFORE, MAX_TTL].into_iter().find_map(single)?;
-            (texts(settings, key).first()?, position)
-        }
-    };
-    let (line, rest) = position.split_once(", column ")?;
-    let (column, _) = rest.split_once(':')?;
-    let line = expression.split('\n').nth(index(line)?)?;
-    Some(with_caret(line.trim_end(), index(column)?))
+fn excerpt(problem: &PolicyProblem, settings: &Settings) -> Option<String> {
+    let index = problem.rule.unwrap_or(1).checked_sub(1)?;
+    let text = texts(settings, problem.setting.as_deref()?).get(index)?;
+    let (line, column) = problem.place_in(text)?;
+    Some(with_caret(line.trim_end(), column))
 }
 
 /// Two indented lines: the part of `line` around `column`, and a caret under that column.
@@ -70,16 +61,18 @@ mod tests {
     fn the_caret_is_under_the_character_that_the_policy_names() {
         let settings = json!({"rules": ["a &&\r\n\t'ü' == b", "'\u{1b}' + c"], "max_ttl": "ttl +"});
         let settings: Settings = serde_json::from_value(settings).expect("settings");
-        for (problem, shown) in [
-            ("`rules`: rule 1, line 2, column 9: no", Some("\n   'ü' == b\n          ^")),
-            ("`rules`: rule 2, line 1, column 7: no", Some("\n  '\\u{1b}' + c\n             ^")),
-            ("`max_ttl`: line 1, column 6: no", Some("\n  ttl +\n       ^")),
-            ("`max_ttl`: line 1, column 9999: no", Some("\n  ttl +\n       ^")),
-            ("`rules`: rule 3, line 1, column 1: no", None),
-            ("`rules`: rule 1, line 0, column 1: no", None),
-            ("`messages`: too many", None),
+        for (setting, rule, line, column, shown) in [
+            ("rules", Some(1), Some(2), Some(9), Some("\n   'ü' == b\n          ^")),
+            ("rules", Some(2), Some(1), Some(7), Some("\n  '\\u{1b}' + c\n             ^")),
+            ("max_ttl", None, Some(1), Some(6), Some("\n  ttl +\n       ^")),
+            ("max_ttl", None, Some(1), Some(9999), Some("\n  ttl +\n       ^")),
+            ("rules", Some(3), Some(1), Some(1), None),
+            ("rules", Some(1), Some(0), Some(1), None),
+            ("rules", None, None, None, None),
         ] {
-            assert_eq!(excerpt(problem, &settings).as_deref(), shown, "{problem}");
+            let setting = Some(setting.to_owned());
+            let problem = PolicyProblem { setting, rule, line, column, message: String::new() };
+            assert_eq!(excerpt(&problem, &settings).as_deref(), shown, "{problem:?}");
         }
     }
 

@@ -53,7 +53,8 @@ pub(super) fn load(flags: &Test) -> Result<Offline, Failure> {
         if flags.enforce && binding.mode == Some(BindingMode::Shadow) {
             binding.mode = Some(BindingMode::Enforce);
         }
-        offline.bind(&declared.name, binding).map_err(|no| declared.wrong(&no.detail))?;
+        let bound = offline.bind(&declared.name, binding);
+        bound.map_err(|no| declared.refused(&no.detail, &no.problems))?;
     }
     Ok(offline)
 }
