@@ -2,13 +2,15 @@
 //! the dashboard itself has found in a form.
 
 use crate::format;
-use leasehold_wire::api::{Code, Problem};
+use leasehold_wire::api::{Code, PolicyProblem, Problem};
 
 /// The data for one part of a page, or the reason why it is missing. Each part can fail alone: the
 /// template shows the failure in its place, and still shows the other parts.
 pub(crate) type Block<T> = Result<T, Failure>;
 
 /// What a page shows of a [`Problem`], which is the body of an error response of the API.
+///
+/// The boxed fields keep it below the 128 bytes at which Clippy calls an error too large.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Failure {
     pub(crate) status: u16,
@@ -18,8 +20,10 @@ pub(crate) struct Failure {
     /// The name of the invalid field, which the form then marks.
     pub(crate) field: Option<String>,
     /// A word that refines `code`, such as `forgotten` for a record that is no longer kept.
-    pub(crate) reason: Option<String>,
-    pub(crate) trace_id: Option<String>,
+    pub(crate) reason: Option<Box<str>>,
+    pub(crate) trace_id: Option<Box<str>>,
+    /// The faults of an uploaded policy, or of a binding's settings.
+    pub(crate) problems: Box<[PolicyProblem]>,
 }
 
 impl Failure {
@@ -81,6 +85,7 @@ impl From<Problem<'_>> for Failure {
             field: problem.field.map(Into::into),
             reason: problem.reason.map(Into::into),
             trace_id: problem.trace_id.map(Into::into),
+            problems: problem.problems.into(),
         }
     }
 }

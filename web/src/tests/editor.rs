@@ -62,11 +62,12 @@ fn an_edit_keeps_what_the_editor_does_not_show() {
 
 #[test]
 fn each_mistake_is_marked_and_nothing_typed_is_lost() {
-    let detail = "version 1 of the policy `cel` refuses the settings: \
-                  `rules`: rule 2, line 2, column 8: unknown: `mod`; \
-                  `rules`: rule 1, line 9, column 0: nowhere; \
-                  `max_ttl`: line 1, column 6: it ends early";
-    let refusal = json!(Problem::new(422, Code::InvalidPolicy, detail));
+    let mut refusal = json!(Problem::new(422, Code::InvalidPolicy, "one mistake is nowhere"));
+    refusal["problems"] = json!([
+        {"setting": "rules", "rule": 2, "line": 2, "column": 8, "message": "unknown: `mod`"},
+        {"setting": "rules", "rule": 1, "line": 9, "column": 0, "message": "nowhere"},
+        {"setting": "max_ttl", "line": 1, "column": 6, "message": "it ends early"},
+    ]);
     let refusal = Response { status: 422, ..answer(&refusal) };
     for check in ["1", ""] {
         let typed = [

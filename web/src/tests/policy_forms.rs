@@ -288,6 +288,20 @@ fn a_form_that_is_sent_twice_ends_as_the_first_time() {
 }
 
 #[test]
+fn a_refused_upload_shows_its_faults_or_else_the_detail() {
+    let mut refused =
+        json!(Problem::new(422, Code::InvalidPolicy, "use curl").with_reason("parse"));
+    let upload = |refused: &Value| {
+        visit(multipart("upload", &[], b"text"), api(binding(&json!({})), refused.clone()))
+    };
+    assert_says(&upload(&refused), "use curl");
+    refused["problems"] = json!([{"message": "it is text"}, {"message": "it is short"}]);
+    let page = upload(&refused);
+    assert_says(&page, "it is text. it is short");
+    assert!(!page.body.contains("use curl"));
+}
+
+#[test]
 fn a_newer_version_is_offered_and_its_tab_keeps_what_was_typed() {
     let about = json!({"name": "cel", "version": "1", "summary": "", "settings": []});
     let uploaded = json!({

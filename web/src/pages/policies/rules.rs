@@ -134,14 +134,13 @@ impl Rules {
     pub(super) fn mark(&mut self, failure: &Failure) {
         for (at, Rule { condition, computed, .. }) in self.list.iter_mut().enumerate() {
             for (key, written) in [("rules", condition), ("message_expressions", computed)] {
-                let prefix = format!("`{key}`: rule {}, ", at + 1);
-                written.mistakes = Mistake::find(&failure.detail, &prefix, &written.source);
+                written.mistakes =
+                    Mistake::find(&failure.problems, key, Some(at + 1), &written.source);
             }
         }
         for (key, written) in [("not_before", &mut self.not_before), ("max_ttl", &mut self.max_ttl)]
         {
-            written.mistakes =
-                Mistake::find(&failure.detail, &format!("`{key}`: "), &written.source);
+            written.mistakes = Mistake::find(&failure.problems, key, None, &written.source);
         }
     }
 }

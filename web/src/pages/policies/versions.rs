@@ -18,7 +18,7 @@ struct Upload<'a> {
     /// upload does not move them to the new one.
     behind: Vec<api::Binding>,
     /// The index in `STEPS` of the check that failed, and its message.
-    rejected: Option<(usize, &'a str)>,
+    rejected: Option<(usize, String)>,
 }
 
 /// Uploads a policy. Unlike most actions it answers with a page, which lists the checks, and not
@@ -48,13 +48,13 @@ pub(crate) fn upload_page(cx: &Context<'_>) -> Reply {
     cx.page(Upload { cx, uploaded: None, behind: Vec::new(), rejected })
 }
 
-/// Takes the failed check and its message out of the API's error. The message loses its prefix, and
-/// its advice for users of `curl`.
-fn failed_check(failure: &Failure) -> Option<(usize, &str)> {
-    let step = failure.reason.as_ref().filter(|_| failure.code == api::Code::InvalidPolicy)?;
-    let found = failure.detail.trim_start_matches(&format!("the policy fails at step {step}: "));
-    let found = found.split(" (with curl").next()?;
-    Some((STEPS.iter().position(|known| known == step)?, found))
+/// The failed check and what it has found. The `detail` is used only if the error lists no faults,
+/// because it repeats the check's name, and may have advice for users of `curl`.
+fn failed_check(failure: &Failure) -> Option<(usize, String)> {
+    let step = failure.reason.as_deref().filter(|_| failure.code == api::Code::InvalidPolicy)?;
+    let messages: Vec<&str> = failure.problems.iter().map(|it| it.message.as_str()).collect();
+    let found = if messages.is_empty() { failure.detail.clone() } else { messages.join(". ") };
+    Some((STEPS.iter().position(|known| *known == step)?, found))
 }
 
 #[derive(Template)]
