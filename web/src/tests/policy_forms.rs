@@ -170,6 +170,9 @@ fn an_error_names_the_label() {
     assert_says(&test_form(&[], wrong), "“Priority” is too high");
     let refused = Problem::new(422, Code::InvalidPolicy, "it refuses: `max_wait_ms`: is too long");
     assert_says(&test_form(&[], json!(refused)), "“Maximum wait”: is too long");
+    let refused = Problem::new(422, Code::InvalidPolicy, "any words");
+    let refused = json!(refused.with_reason(Problem::NEEDS_ON_RENEW));
+    assert_says(&test_form(&[], refused), "choose “Acquires and renewals”");
 }
 
 #[test]

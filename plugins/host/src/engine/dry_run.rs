@@ -12,7 +12,7 @@ use crate::refusal::{Refusal, invalid_policy, quoted, refused_settings, unavaila
 use crate::sandbox::{Failure, FailureKind, Needs, Policy, Prepared};
 use leasehold_wire::api::{
     Binding, BindingMatches, BindingMode, BindingRevision, Code, PolicyInput, PolicyTested,
-    Settings, TestPolicy, Time,
+    Problem, Settings, TestPolicy, Time,
 };
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -150,10 +150,11 @@ pub(super) fn check_renewals(
     if on_renew || !needs.held {
         return Ok(());
     }
-    let refusal = invalid_policy(format!(
+    let mut refusal = invalid_policy(format!(
         "with these settings, the policy `{policy}` checks how long a lock has been held, which \
          is only known at a renewal: bind the policy with --on-renew (`on_renew`)"
     ));
+    refusal.reason = Some(Problem::NEEDS_ON_RENEW.into());
     Err(attributed(refusal, policy, version))
 }
 

@@ -119,6 +119,9 @@ impl<'a> Problem<'a> {
     pub const ALREADY_RAN: &'static str = "already_ran";
     /// The `reason` of a 403 for a request that came without TLS.
     pub const TLS: &'static str = "tls";
+    /// The `reason` of an `invalid_policy` for settings that work only if the binding evaluates
+    /// renewals.
+    pub const NEEDS_ON_RENEW: &'static str = "needs_on_renew";
     /// The `reason` of a 404 for a path that the API does not have.
     pub const NO_ROUTE: &'static str = "no_route";
     /// The `reason` of a 429 for a request that a policy allows only later.

@@ -144,10 +144,13 @@ impl Subject {
         for (api::SettingHelp { key, .. }, _) in &self.fields {
             *detail = detail.replace(&format!("`{key}`: "), &format!("“{}”: ", fields::label(key)));
         }
-        *detail = detail.replace(
-            "bind the policy with --on-renew (`on_renew`)",
-            "choose “Acquires and renewals” under “Applies to”",
-        );
+        if failure.reason.as_deref() == Some(api::Problem::NEEDS_ON_RENEW) {
+            failure.detail = format!(
+                "With these settings, the policy `{}` checks how long a lock has been held, which \
+                 is only known at a renewal: choose “Acquires and renewals” under “Applies to”.",
+                self.policy.name
+            );
+        }
         failure
     }
 
