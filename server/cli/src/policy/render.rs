@@ -16,8 +16,8 @@ use crate::table::Table;
 use crate::when;
 use leasehold_wire::api::{
     Backtested, Binding, BindingMode, BindingRevision, Coverage, DeniedRequest, Policy,
-    PolicyAbout, PolicyOnNode, PolicyOutcome, PolicyUploaded, Present, RefusedRequest, Settings,
-    VerdictCounts,
+    PolicyAbout, PolicyOnNode, PolicyOutcome, PolicyState, PolicyUploaded, Present, RefusedRequest,
+    Settings, VerdictCounts,
 };
 use serde_json::json;
 
@@ -336,15 +336,10 @@ fn facts(DeniedRequest { facts, at, .. }: &DeniedRequest) -> String {
     join(parts.into_iter().flatten(), "; ")
 }
 
-/// A line for each node that has quarantined this binding because its policy kept failing.
-pub(super) fn quarantines(policy: &Policy, binding: &str) -> Vec<String> {
-    let named = format!("binding `{binding}`");
-    let nodes = policy.versions.iter().flat_map(|one| &one.nodes);
-    let lines = nodes.filter_map(|on| {
-        let detail = on.detail.as_deref().filter(|detail| detail.contains(&named))?;
-        Some(escape(&format!("node {}: {detail}", on.node)))
-    });
-    lines.collect()
+/// The description of the binding's quarantine on the leader, if it has one now.
+pub(super) fn quarantine(binding: &Binding) -> Option<String> {
+    let activity = binding.activity.as_ref().filter(|it| it.state == PolicyState::Quarantined)?;
+    activity.detail.as_deref().map(escape)
 }
 
 fn revisions<'a>(rows: impl Iterator<Item = (&'a String, &'a BindingRevision)>) -> Table {

@@ -86,8 +86,7 @@ pub(super) async fn show(name: &str, service: &Service) -> Result<(), Failure> {
     if let Some(binding) = &binding
         && binding.current.policy != name
     {
-        let bound = if_found(service.client.policy(&binding.current.policy).await)?;
-        parts.extend(bound.iter().flat_map(|bound| render::quarantines(bound, name)));
+        parts.extend(render::quarantine(binding));
     }
     service.output.show(&json!({"policy": policy, "binding": binding}), |_| parts.join("\n\n"))
 }
