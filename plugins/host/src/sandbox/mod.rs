@@ -71,6 +71,8 @@ const BUILD_CPU_FACTOR: u32 = if cfg!(debug_assertions) { 3 } else { 1 };
 #[derive(Debug, Clone)]
 pub struct Sandbox {
     large: bool,
+    /// The flags that the error for a large file tells the user to give.
+    large_flags: &'static str,
     cache: Option<Cache>,
 }
 
@@ -79,7 +81,13 @@ impl Sandbox {
     #[must_use]
     pub fn new(large: bool) -> Self {
         crate::platform::keep_program();
-        Self { large, cache: None }
+        Self { large, large_flags: "--large-policies", cache: None }
+    }
+
+    /// Names other flags than that of `leasehold serve` in the error for a large file.
+    #[must_use]
+    pub fn with_large_flags(self, large_flags: &'static str) -> Self {
+        Self { large_flags, ..self }
     }
 
     /// Caches the compiled code of large policies on disk. Standard policies compile too quickly to
@@ -123,7 +131,8 @@ impl Sandbox {
             Problem::above("bytes in the policy file", upload.len(), self.upload_bytes())
         {
             if upload.len() <= Tier::Large.limits().upload_bytes {
-                problem.message += "; a policy of this size needs --large-policies";
+                problem.message += "; a policy of this size needs ";
+                problem.message += self.large_flags;
             }
             return Err(Rejection::new(Step::Size, problem));
         }

@@ -48,7 +48,7 @@ pub(super) fn load(flags: &Test) -> Result<Offline, Failure> {
         }
         let file = file_of(declared, &modules)?;
         let version = offline.upload(name, &file);
-        let version = version.map_err(|no| declared.wrong(&local::with_own_flag(&no.detail)))?;
+        let version = version.map_err(|no| declared.wrong(&no.detail))?;
         let mut binding = declared.bound_to(&version).map_err(|why| declared.wrong(&why))?;
         if flags.enforce && binding.mode == Some(BindingMode::Shadow) {
             binding.mode = Some(BindingMode::Enforce);

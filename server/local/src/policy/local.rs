@@ -142,19 +142,14 @@ fn object(flag: &str, typed: Option<&str>) -> Result<Value, Failure> {
 
 pub(super) fn sandbox(source: &LocalPolicy) -> Sandbox {
     let cache = Cache::usual_dir().map(|dir| Cache::new(&dir, Cache::MAX_BYTES));
-    Sandbox::new(source.large).with_cache(cache)
-}
-
-/// Adds our flag `--large` to the sandbox's message about a large policy, which names only the flag
-/// of `leasehold serve`.
-pub(super) fn with_own_flag(rejection: &str) -> String {
-    rejection
-        .replace("needs --large-policies", "needs --large here, and --large-policies on the nodes")
+    Sandbox::new(source.large)
+        .with_cache(cache)
+        .with_large_flags("--large here, and --large-policies on the nodes")
 }
 
 pub(super) fn load(source: &LocalPolicy, wasm: &[u8]) -> Result<Policy, Failure> {
     sandbox(source).load(wasm).map_err(|rejection| {
-        let why = with_own_flag(&rejection.to_string());
+        let why = rejection.to_string();
         if rejection.transient { Failure::Local(why) } else { invalid(why) }
     })
 }
