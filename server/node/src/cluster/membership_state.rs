@@ -14,7 +14,11 @@ pub(crate) struct MembershipState {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Stage {
-    Waiting(String),
+    /// `what` ends with the `advice`, if there is any.
+    Waiting {
+        what: String,
+        advice: Option<&'static str>,
+    },
     Member,
     Removed(Removed),
 }
@@ -40,14 +44,22 @@ impl fmt::Display for Removed {
 
 impl MembershipState {
     pub(crate) fn new() -> Self {
-        Self { state: watch::Sender::new(Stage::Waiting("startup to complete".to_owned())) }
+        let what = "startup to complete".to_owned();
+        Self { state: watch::Sender::new(Stage::Waiting { what, advice: None }) }
     }
 
     /// Sets and logs what the node waits for.
     pub(crate) fn wait_for(&self, what: &str) {
+        self.wait_with_advice(what, None);
+    }
+
+    /// Like [`Self::wait_for`], with a sentence that tells an admin how to end the wait.
+    pub(crate) fn wait_with_advice(&self, what: &str, advice: Option<&'static str>) {
+        let what = advice.map_or_else(|| what.to_owned(), |advice| format!("{what}. {advice}"));
         let news = self.state.send_if_modified(|state| match state {
-            Stage::Waiting(known) if known != what => {
-                what.clone_into(known);
+            Stage::Waiting { what: known, advice: given } if *known != what => {
+                known.clone_from(&what);
+                *given = advice;
                 true
             }
             _ => false,
@@ -59,7 +71,7 @@ impl MembershipState {
 
     /// Logs again what the node is waiting for, if it is still waiting.
     pub(crate) fn remind(&self) {
-        if let Stage::Waiting(what) = &*self.state.borrow() {
+        if let Stage::Waiting { what, .. } = &*self.state.borrow() {
             tracing::info!("still waiting for {what}");
         }
     }
@@ -67,7 +79,7 @@ impl MembershipState {
     /// Ends the wait, and marks this node as a member. Does nothing if the node was removed.
     pub(crate) fn admit(&self) {
         self.state.send_if_modified(|state| {
-            let waiting = matches!(state, Stage::Waiting(_));
+            let waiting = matches!(state, Stage::Waiting { .. });
             if waiting {
                 *state = Stage::Member;
             }
@@ -93,9 +105,17 @@ impl MembershipState {
 
     pub(crate) fn waits_for(&self) -> Option<String> {
         match &*self.state.borrow() {
-            Stage::Waiting(what) => Some(what.clone()),
+            Stage::Waiting { what, .. } => Some(what.clone()),
             Stage::Member => None,
             Stage::Removed(removed) => Some(format!("shutdown: {removed}")),
+        }
+    }
+
+    /// The advice of the present wait.
+    pub(crate) fn advice(&self) -> Option<&'static str> {
+        match *self.state.borrow() {
+            Stage::Waiting { advice, .. } => advice,
+            Stage::Member | Stage::Removed(_) => None,
         }
     }
 
@@ -115,6 +135,16 @@ impl MembershipState {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn advice_lasts_only_as_long_as_its_wait() {
+        let state = MembershipState::new();
+        state.wait_with_advice("a leader", Some("Confirm the move"));
+        assert_eq!(state.waits_for().as_deref(), Some("a leader. Confirm the move"));
+        assert_eq!(state.advice(), Some("Confirm the move"));
+        state.wait_for("a leader");
+        assert_eq!(state.advice(), None);
+    }
 
     #[test]
     fn a_place_once_lost_is_never_taken_again() {

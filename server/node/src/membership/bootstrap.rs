@@ -369,12 +369,11 @@ impl Bootstrapper<'_> {
     async fn report_progress(&self, relocation: &Relocation<'_>) {
         loop {
             runtime::sleep(REPORT_EVERY).await;
-            let mut missing = self.missing().await;
+            let missing = self.missing().await;
             let is_alone = self.survey.latest().values().all(|one| one.reply.is_err());
-            if relocation.is_pending() && is_alone && self.replica.leader().is_none() {
-                missing = format!("{missing}. {}", relocation::ADVICE);
-            }
-            self.replica.membership.wait_for(&missing);
+            let has_moved = relocation.is_pending() && is_alone && self.replica.leader().is_none();
+            let advice = has_moved.then_some(relocation::ADVICE);
+            self.replica.membership.wait_with_advice(&missing, advice);
         }
     }
 

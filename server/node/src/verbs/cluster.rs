@@ -13,7 +13,7 @@ use crate::forwarded::{AnswerForwarded, Forwarded, ForwardedAnswer, Priority};
 use crate::leader::propose::Class;
 use crate::leader::succession::{PolicyLacks, TransferError};
 use crate::membership::MembershipError;
-use crate::membership::relocation::{ADVICE, ConfirmedMove, Relocation};
+use crate::membership::relocation::{ConfirmedMove, Relocation};
 use crate::membership::rivals::Surroundings;
 use crate::node::Node;
 use crate::runtime;
@@ -134,7 +134,7 @@ impl Node {
     /// `leasehold cluster confirm-move`.
     #[must_use]
     pub fn move_advice(&self) -> Option<&'static str> {
-        self.waits_for()?.contains(ADVICE).then_some(ADVICE)
+        self.inner.replica.membership.advice()
     }
 
     /// Returns when the node was removed from its cluster. The process should drain and exit.
