@@ -69,8 +69,8 @@ use leasehold_core::{ClientId, Principal, ResourceName, Scope};
 use leasehold_node::{Granted, LogStage, Node, Topic};
 use leasehold_util::metrics::Maker;
 use leasehold_wire::api::{
-    self, Gate, HealthReport, JournalKind, Performance, Problem, Refusal, Refusals,
-    Stage, Time, Verdict,
+    self, Gate, HealthReport, JournalKind, Performance, Problem, Refusal, Refusals, Stage, Time,
+    Verdict,
 };
 use merge::Merged;
 use prometheus::Registry;
@@ -419,8 +419,10 @@ impl Statistics {
 
     /// The most refused locks, clients and domains of the cluster, and its longest holders.
     pub async fn health(&self, scope: &Scope) -> HealthReport {
-        let (read, of_leader) =
-            tokio::join!(self.last_refusals(scope, &REFUSALS), Health::of_leader(&self.node, scope));
+        let (read, of_leader) = tokio::join!(
+            self.last_refusals(scope, &REFUSALS),
+            Health::of_leader(&self.node, scope)
+        );
         let unread = (Found { is_capped: true, ..Found::default() }, Vec::new());
         let (found, missing_nodes) = read.unwrap_or(unread);
         let entries = Vec::from_iter(&found.entries);

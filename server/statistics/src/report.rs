@@ -127,7 +127,9 @@ impl Report {
     pub(crate) fn into_bytes(mut self) -> Vec<u8> {
         if postcard::serialized_size(&self).is_ok_and(|bytes| bytes >= REPORT_BYTES_MAX) {
             let steps = self.steps.iter_mut().map(|step| &mut step.tally);
-            steps.chain(self.domains.tallies.values_mut()).for_each(|it| it.holds = Holds::default());
+            steps
+                .chain(self.domains.tallies.values_mut())
+                .for_each(|it| it.holds = Holds::default());
         }
         encode(&self)
     }

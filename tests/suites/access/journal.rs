@@ -1,6 +1,7 @@
 //! What the journal keeps of refused callers, and who sees it.
 
-use leasehold_harness::{Client, Server, ask, eventually, json};
+use leasehold_harness::process::text;
+use leasehold_harness::{Client, Server, ask, eventually, json, leasehold_bin};
 
 use crate::{Credential, Files, HOUR_MS, TIMEOUT};
 
@@ -108,4 +109,19 @@ fn a_503_at_the_door_counts_for_the_domain_only_if_the_caller_may_lock_there() {
     node.ready();
     eventually("the job is counted again", || refusals_of_pay(node) > 1);
     assert_eq!(refusals_of_pay(node), 2);
+}
+
+#[test]
+fn a_request_without_tls_is_not_blamed_on_its_credential() {
+    let files = Files::new();
+    let server = crate::tls::secured(&files, Server::builder(leasehold_bin())).start();
+    server.client().acquire(&ask("pay/planted", "planted", HOUR_MS)).problem(403, "forbidden");
+    let url = crate::tls::url(&server);
+    let listed =
+        files.run(leasehold_bin(), &format!("journal --server {url} --server-ca tls/ca.pem"));
+    let listed = text(&listed.stdout);
+    assert!(
+        listed.contains("tls, this port requires TLS") && !listed.contains("planted"),
+        "{listed}"
+    );
 }

@@ -477,7 +477,8 @@ fn assert_all_have_a_journal(released: &str, cluster: &Cluster) {
         });
         if !cluster.node(id).data_dir().join("journal.redb").exists() {
             eventually("it lists no node as silent, and no outage as going on", || {
-                let listed = cluster.client(id).get("/v1/journal?kind=outage,crash").ok().to_string();
+                let listed =
+                    cluster.client(id).get("/v1/journal?kind=outage,crash").ok().to_string();
                 !listed.contains("silent") && !listed.contains("unconfirmed")
             });
         }

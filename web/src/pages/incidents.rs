@@ -53,7 +53,9 @@ pub(super) fn of<'a>(
     for row in others {
         let topic = topic(row);
         let is_continued = |it: &&mut Incident<'_>| {
-            it.topic == topic && topic != Topic::Alone && entries::is_near(journal, it.time.clone(), row)
+            it.topic == topic
+                && topic != Topic::Alone
+                && entries::is_near(journal, it.time.clone(), row)
         };
         if let Some(index) = outage_of(row, &outages).filter(|_| topic == Topic::Cluster) {
             incidents[index].rows.push(row.clone());
@@ -93,7 +95,9 @@ fn topic(row: &JournalEntry) -> Topic<'_> {
         _ if is_step(row) || row.is_unavailable() || is_unreachable(row) => Topic::Cluster,
         _ if is_pause(row) => Topic::Pause(row.binding.as_deref()),
         // A late call is on record twice: as a refusal, and as the act of a stale holder.
-        _ if entries::has_code(row, Code::GrantEnded) => Topic::Like(StaleHolder, row.domain.as_deref()),
+        _ if entries::has_code(row, Code::GrantEnded) => {
+            Topic::Like(StaleHolder, row.domain.as_deref())
+        }
         Concern | Action | Refusal => Topic::Like(row.kind, row.reason.as_deref()),
         kind => Topic::Like(kind, row.binding.as_deref().or(row.domain.as_deref())),
     }
@@ -165,7 +169,9 @@ impl<'a> Incident<'a> {
                 )
             }
             JournalKind::Outage => format!("{} {}", worst.summary(), worst.extent()),
-            JournalKind::StaleHolder if total == 1 => "A client used a lock that it had lost".into(),
+            JournalKind::StaleHolder if total == 1 => {
+                "A client used a lock that it had lost".into()
+            }
             JournalKind::StaleHolder => format!("{} on lost locks", count("call")),
             JournalKind::Shed => format!("{} shed", count("request")),
             _ if is_pause(worst) => format!("{} paused{by_binding}", count("request")),
@@ -263,7 +269,9 @@ impl<'a> Incident<'a> {
     /// Lists the first few names that `name_of` finds in the rows, with "and more" if there are
     /// others. Events that were counted without their names may or may not have other names.
     fn names(&self, name_of: impl Fn(&JournalEntry) -> Option<&String>) -> String {
-        let rows = self.rows.iter().filter(|row| !entries::has_code(row, Code::GrantEnded) || self.worst().kind == row.kind);
+        let rows = self.rows.iter().filter(|row| {
+            !entries::has_code(row, Code::GrantEnded) || self.worst().kind == row.kind
+        });
         let has_unnamed = rows.clone().any(|row| row.others && name_of(row).is_none());
         let names = rows.filter_map(name_of).map(String::as_str);
         let names = Vec::from_iter(BTreeSet::from_iter(names));

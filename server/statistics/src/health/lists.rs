@@ -25,7 +25,8 @@ fn is_denied(entry: &Entry) -> bool {
 }
 
 fn is_held(entry: &Entry) -> bool {
-    entry.event.reason() == Code::Held.as_str() || entry.event.reason() == Code::WaitTimeout.as_str()
+    entry.event.reason() == Code::Held.as_str()
+        || entry.event.reason() == Code::WaitTimeout.as_str()
 }
 
 fn is_listed(entry: &Entry) -> bool {

@@ -94,8 +94,10 @@ pub(crate) fn outage(
     is_complete: bool,
 ) -> Option<ClusterEvent> {
     let from_ms = last.time_ms.start;
-    let during = absences.iter().filter(|it| it.time_ms.start <= end_ms && from_ms < it.time_ms.end);
-    let mut nodes = Vec::from_iter(during.filter_map(|it| Some(AbsentNode::new(it.node, it.cause?))));
+    let during =
+        absences.iter().filter(|it| it.time_ms.start <= end_ms && from_ms < it.time_ms.end);
+    let mut nodes =
+        Vec::from_iter(during.filter_map(|it| Some(AbsentNode::new(it.node, it.cause?))));
     nodes.sort_unstable();
     nodes.dedup();
     // A node notices the loss of its leader late, and a crash is dated at its latest.

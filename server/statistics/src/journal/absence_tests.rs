@@ -42,7 +42,9 @@ fn outages(journal: &Journal) -> Vec<(u64, u64, bool, &str)> {
     let outages = journal.entries.iter().filter(|entry| entry.kind == JournalKind::Outage);
     let second = |time: Time| time.0 / 1_000;
     outages
-        .map(|it| (second(it.at), second(it.until), it.at_least, it.detail.as_deref().unwrap_or("")))
+        .map(|it| {
+            (second(it.at), second(it.until), it.at_least, it.detail.as_deref().unwrap_or(""))
+        })
         .collect()
 }
 
@@ -61,8 +63,14 @@ fn a_stop_of_all_nodes_begins_with_the_second_and_is_exact_if_all_tell_of_it() {
         node.recorder.stop(ms(second));
     }
     let back = || nodes.each_ref().map(|node| node.restart(ms(50)));
-    assert_eq!(outages(&elect(&back().each_ref(), 51)), [(20, 51, false, "Nodes 1, 2, 3 shut down.")]);
-    assert_eq!(outages(&elect(&back().each_ref()[..2], 51)), [(30, 51, true, "Nodes 1, 2 shut down.")]);
+    assert_eq!(
+        outages(&elect(&back().each_ref(), 51)),
+        [(20, 51, false, "Nodes 1, 2, 3 shut down.")]
+    );
+    assert_eq!(
+        outages(&elect(&back().each_ref()[..2], 51)),
+        [(30, 51, true, "Nodes 1, 2 shut down.")]
+    );
 }
 
 #[test]

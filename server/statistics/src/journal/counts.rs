@@ -84,8 +84,9 @@ impl Others {
     /// Counts `entry`. If there is no room for its domain, it is counted without a domain.
     pub(crate) fn count(&mut self, entry: &Entry) {
         let key_in = |domain: Option<&str>| key((entry.event.kind(), entry.event.reason(), domain));
-        let form_in =
-            |domain: Option<&str>| key((entry.event.kind(), entry.event.reason(), domain.map(hash_form)));
+        let form_in = |domain: Option<&str>| {
+            key((entry.event.kind(), entry.event.reason(), domain.map(hash_form)))
+        };
         let spare =
             || if self.forms.contains(&form_in(entry.domain())) { 0 } else { DISTINCT_SPARE };
         let has_room = self.places.contains_key(&key_in(entry.domain()))
@@ -96,7 +97,8 @@ impl Others {
         let [spell, scattered] = self.places.entry(key_in(domain)).or_default();
         let follows_calm = spell.is_some_and(|place| !self.entries[place].is_near(entry));
         let is_scattered = !self.is_one_spell
-            && (entry.group().is_some_and(|it| it.is_scattered) || (follows_calm && self.later_spells >= SPELLS_MAX));
+            && (entry.group().is_some_and(|it| it.is_scattered)
+                || (follows_calm && self.later_spells >= SPELLS_MAX));
         if follows_calm && !is_scattered && !self.is_one_spell {
             self.later_spells += 1;
             *spell = None;

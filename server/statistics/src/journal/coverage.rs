@@ -177,7 +177,8 @@ impl Coverage {
             // Segments are missing at the start of the run, or in its middle.
             let first = &spans[0];
             gaps.extend(self.gap(first, first.run.started_ms.max(self.settled_ms)..first.from_ms));
-            for [before, next] in spans.array_windows().filter(|it| it[0].end != Some(End::Freeze)) {
+            for [before, next] in spans.array_windows().filter(|it| it[0].end != Some(End::Freeze))
+            {
                 gaps.extend(self.gap(before, before.to_ms..next.from_ms));
             }
             let last = &spans[spans.len() - 1];
@@ -229,7 +230,8 @@ impl Coverage {
     /// If its record ends well before that, it has not crashed then, but gone on without saving.
     pub(crate) fn unclean_ends(&self, run: Run, led_ms: u64) -> Vec<ClusterEvent> {
         let Run { node, .. } = run;
-        let earlier = Vec::from_iter(self.lasts().filter(|it| it.run.node == node && it.run != run));
+        let earlier =
+            Vec::from_iter(self.lasts().filter(|it| it.run.node == node && it.run != run));
         let before_led = earlier.iter().rfind(|last| last.run.started_ms < led_ms);
         let event = |last: &&Span| {
             let saved_ms = if last.is_final() { last.to_ms } else { last.due_ms } + SAVING_MS;

@@ -6,7 +6,14 @@ use super::timeline::What;
 /// All times are in seconds.
 fn span(node: u64, started: u64, from: u64, to: u64, role: Role) -> Span {
     let run = Run { node, started_ms: started * 1_000 };
-    Span { run, from_ms: from * 1_000, to_ms: to * 1_000, role, end: None, due_ms: due_ms(to * 1_000) }
+    Span {
+        run,
+        from_ms: from * 1_000,
+        to_ms: to * 1_000,
+        role,
+        end: None,
+        due_ms: due_ms(to * 1_000),
+    }
 }
 
 fn of(spans: &[Span]) -> Coverage {
@@ -79,7 +86,8 @@ fn a_freeze_leaves_no_gap_but_a_missing_segment_does() {
 #[test]
 fn a_node_that_has_led_after_the_end_of_its_record_has_not_crashed_there() {
     let second = span(1, 600, 600, 900, Role::Leader);
-    let ends = |led_ms| of(&[span(1, 0, 0, 120, Role::Leader), second]).unclean_ends(second.run, led_ms);
+    let ends =
+        |led_ms| of(&[span(1, 0, 0, 120, Role::Leader), second]).unclean_ends(second.run, led_ms);
     assert_eq!(ends(400_000), [What::Unsaved(1).during(120_000..400_000)]);
     assert_eq!(ends(125_000), [What::Crash { node: 1, is_back: true }.during(120_000..128_000)]);
 }

@@ -281,7 +281,8 @@ impl Entry {
     pub(super) fn to_count(&self, event: Event, group: Group) -> Self {
         let kept = |name: &str| if name.len() <= NAME_BYTES_MAX { name.into() } else { "".into() };
         let (lock, client) = self.shared_names();
-        let names = Names::Others(Box::new(Group { lock: kept(lock), client: kept(client), ..group }));
+        let names =
+            Names::Others(Box::new(Group { lock: kept(lock), client: kept(client), ..group }));
         let Self { until_ms, count, took_ms, outage_ms, .. } = *self;
         Self { until_ms, count, took_ms, outage_ms, ..Self::new(event, names, self.at_ms) }
     }
@@ -343,11 +344,13 @@ impl Entry {
             Event::Expiry => {
                 let granted_ms = self.took_ms.map(|held_ms| self.at_ms.saturating_sub(held_ms));
                 shape.held_ms = self.took_ms;
-                shape.extended = self.count == 1 && granted_ms.is_some_and(|ms| ms < self.outage_ms);
+                shape.extended =
+                    self.count == 1 && granted_ms.is_some_and(|ms| ms < self.outage_ms);
             }
             Event::Wait | Event::GaveUp { .. } => shape.waited_ms = self.took_ms,
             Event::Refusal { operation, rule, .. } => {
-                Rule { policy: shape.policy, version: shape.version, .. } = *rule.unwrap_or_default();
+                Rule { policy: shape.policy, version: shape.version, .. } =
+                    *rule.unwrap_or_default();
                 shape.operation = operation;
                 shape.waited_ms = self.took_ms;
             }

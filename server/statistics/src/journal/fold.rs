@@ -359,15 +359,15 @@ mod tests {
 
     #[test]
     fn a_concern_about_one_lock_does_not_take_over_the_start_of_another() {
-        let seen = |(lock, at_ms)| Entry { event: concern("x", None), ..denial(lock, "job", at_ms) };
+        let seen =
+            |(lock, at_ms)| Entry { event: concern("x", None), ..denial(lock, "job", at_ms) };
         let spells = fold([("pay/a", 1_000), ("pay/b", 2_000)].map(seen).into(), Room::BRIEF);
         assert_eq!(Vec::from_iter(spells.iter().map(|spell| spell.at_ms)), [2_000, 1_000]);
     }
 
     #[test]
     fn a_concern_has_one_entry_for_each_spell() {
-        let seen =
-            |at_ms| Entry { event: concern("x", None), ..denial("pay/1", "job", at_ms) };
+        let seen = |at_ms| Entry { event: concern("x", None), ..denial("pay/1", "job", at_ms) };
         let seconds = [1, 2, 2, 3, 60, 61].map(|second| seen(second * 1_000));
         let spells: Vec<_> =
             fold(seconds.into(), Room::BRIEF).iter().map(|it| (it.at_ms, it.until_ms)).collect();

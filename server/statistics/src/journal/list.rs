@@ -38,7 +38,8 @@ pub(crate) fn events(
     kinds: &[JournalKind],
 ) -> Result<Journal, JournalFault> {
     let is_wanted = |kind: JournalKind| kinds.is_empty() || kinds.contains(&kind);
-    let Found { mut entries, is_capped } = filter.find(view, grid, filter.has_name(), &is_wanted)?;
+    let Found { mut entries, is_capped } =
+        filter.find(view, grid, filter.has_name(), &is_wanted)?;
     let timeline = with_present(view, round, grid.now_ms);
     let mut outages = timeline.outages();
     let concerns = entries.extract_if(.., |entry| entry.is(JournalKind::Concern)).collect();
@@ -110,7 +111,8 @@ fn notable(mut spells: Vec<Entry>, outages: &[Range<u64>]) -> Vec<Entry> {
         let has_lasted = spell.until_ms.saturating_sub(spell.at_ms) >= LASTING_MS;
         has_lasted && !is_outage && !RESTATING.contains(&spell.event.reason())
     });
-    let is_of_node = |spell: &mut Entry| matches!(spell.event, Event::Concern { node: Some(_), .. });
+    let is_of_node =
+        |spell: &mut Entry| matches!(spell.event, Event::Concern { node: Some(_), .. });
     let mut of_nodes = Vec::from_iter(spells.extract_if(.., is_of_node));
     let subject = |spell: &Entry| key((spell.event.cause(), spell.domain(), &spell.names));
     of_nodes.sort_by_cached_key(|spell| (subject(spell), spell.at_ms));

@@ -59,7 +59,11 @@ pub(super) fn in_batches(
             rows.visit(next..(u8::MAX, 0, 0, 0), &mut |key, row| {
                 batch.push((key, row.to_vec()));
                 bytes += row.len();
-                Ok(if bytes < BATCH_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+                Ok(if bytes < BATCH_BYTES {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                })
             })
         })?;
         let Some((last, _)) = batch.last() else { return Ok(()) };
@@ -71,7 +75,8 @@ pub(super) fn in_batches(
 /// Takes one value from the start of `bytes`. Later releases appended values to those of earlier ones.
 fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Result<T, JournalFault> {
     let read = bytes.strip_prefix(&[1]).and_then(|rest| postcard::take_from_bytes(rest).ok());
-    let (value, rest) = read.ok_or_else(|| JournalFault::Damaged("an old row is unreadable".into()))?;
+    let (value, rest) =
+        read.ok_or_else(|| JournalFault::Damaged("an old row is unreadable".into()))?;
     *bytes = rest;
     Ok(value)
 }
@@ -118,7 +123,9 @@ impl OldSpan {
     fn with(self, pace: Option<Pace>) -> Span {
         let Self { run, from_ms, to_ms, role, end } = self;
         let (due_ms, mark) = match pace {
-            None | Some(Pace::Unmarked | Pace::Idle) => (Tier::Minute.floor(to_ms) + MINUTE_MS, None),
+            None | Some(Pace::Unmarked | Pace::Idle) => {
+                (Tier::Minute.floor(to_ms) + MINUTE_MS, None)
+            }
             Some(Pace::Busy) => (due_ms(to_ms), None),
             Some(Pace::Leaving) => (due_ms(to_ms), Some(End::Removal)),
             Some(Pace::Frozen) => (due_ms(to_ms), Some(End::Freeze)),
@@ -184,10 +191,11 @@ fn row(mut bytes: &[u8]) -> Result<Vec<u8>, JournalFault> {
 fn figures(mut bytes: &[u8]) -> Result<(Domains, Service), JournalFault> {
     let (old, capped, service): (BTreeMap<String, OldTally>, bool, Service) = take(&mut bytes)?;
     let mut holds = take_if_there::<Vec<Holds>>(&mut bytes)?.unwrap_or_default().into_iter();
-    let tallies = old.into_iter().map(|(domain, OldTally { requests, expired, refused, timings })| {
-        let holds = holds.next().unwrap_or_default();
-        (domain, Tally { requests, expired, refused, timings, holds })
-    });
+    let tallies =
+        old.into_iter().map(|(domain, OldTally { requests, expired, refused, timings })| {
+            let holds = holds.next().unwrap_or_default();
+            (domain, Tally { requests, expired, refused, timings, holds })
+        });
     Ok((Domains { tallies: tallies.collect(), capped }, service))
 }
 

@@ -188,7 +188,9 @@ fn a_standstill_is_one_outage_for_every_reader_and_in_every_period_that_it_touch
     let time_ms = 50_000..10 * MINUTE_MS + 5_000;
     member.recorder.tick(time_ms.start, None);
     member.recorder.tick(time_ms.end, None);
-    member.recorder.add_to_timeline(&[What::Standstill(1).during(time_ms.start..time_ms.end - 1_000)]);
+    member
+        .recorder
+        .add_to_timeline(&[What::Standstill(1).during(time_ms.start..time_ms.end - 1_000)]);
     member.recorder.add_to_timeline(&[What::Standstill(1).during(time_ms.clone())]);
 
     let mut of_team = Filter::new(Scope::of(["pay/".to_owned()]), 100);

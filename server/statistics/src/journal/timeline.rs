@@ -24,13 +24,19 @@ pub(crate) enum What {
     Election(u64),
     /// The node stopped working at some moment within the event's time. Unless it has started
     /// again, all that is known is that it went silent.
-    Crash { node: u64, is_back: bool },
+    Crash {
+        node: u64,
+        is_back: bool,
+    },
     /// A node without other members served, but did not save its journal.
     Unsaved(u64),
     /// The leader was frozen, or committed nothing.
     Standstill(u64),
     /// No majority had a leader. With `at_least`, that may have begun earlier.
-    Outage { at_least: bool, nodes: Vec<AbsentNode> },
+    Outage {
+        at_least: bool,
+        nodes: Vec<AbsentNode>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

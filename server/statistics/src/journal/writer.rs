@@ -129,7 +129,11 @@ impl Writer {
         }
     }
 
-    fn save_into(&mut self, contents: &mut Contents, mut rest: &[Segment]) -> Result<(), JournalFault> {
+    fn save_into(
+        &mut self,
+        contents: &mut Contents,
+        mut rest: &[Segment],
+    ) -> Result<(), JournalFault> {
         while !rest.is_empty() {
             self.make_room(contents)?;
             // Limit each transaction to the size of a trim, which is far below the part of the file

@@ -74,7 +74,8 @@ impl Shared {
                 let segments = self.store.missing_in(&has);
                 let now_ms = self.recorder.now_ms();
                 let run = draft.as_ref().filter(|_| self.saver.has_opened()).map(|it| it.span.run);
-                let of_run = |run| absences(&self.store.contents().coverage, run, self.served_ms, now_ms);
+                let of_run =
+                    |run| absences(&self.store.contents().coverage, run, self.served_ms, now_ms);
                 Some(encode(&Fetched {
                     now_ms,
                     absences: run.map(of_run),
@@ -82,7 +83,9 @@ impl Shared {
                     draft: draft.as_ref().map(|draft| &*draft.bytes),
                 }))
             }
-            Message::Steps(question) => Some(self.recorder.report(&question, steady_ms)?.into_bytes()),
+            Message::Steps(question) => {
+                Some(self.recorder.report(&question, steady_ms)?.into_bytes())
+            }
             Message::Verdicts(question) => {
                 Some(encode(&self.recorder.verdicts(&question, steady_ms)?))
             }

@@ -25,7 +25,9 @@ use crate::recorder::Recorder;
 use crate::report::{Question, Selection, short_step_ms};
 use leasehold_node::{JournalFault, Node, Topic, date_of};
 use leasehold_util::metrics::Maker;
-use leasehold_wire::api::{self, ChangeKind, Concern, JournalKind, Refusal, StaleHolders, Time, Window};
+use leasehold_wire::api::{
+    self, ChangeKind, Concern, JournalKind, Refusal, StaleHolders, Time, Window,
+};
 use saver::Saver;
 use std::sync::Arc;
 use std::time::Instant;
@@ -73,7 +75,11 @@ impl Keeper {
     /// Publishes this node's segments, fetches those that it has missed, and records outages. It
     /// never returns.
     pub(crate) async fn run(&self) {
-        tokio::join!(self.keep_publishing(), self.keep_catching_up(), self.keep_recording_outages());
+        tokio::join!(
+            self.keep_publishing(),
+            self.keep_catching_up(),
+            self.keep_recording_outages()
+        );
     }
 
     async fn keep_publishing(&self) {

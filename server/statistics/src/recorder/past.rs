@@ -98,7 +98,9 @@ impl Past {
 /// Whether the entry is the refusal of a renewal or release that came after its grant had ended,
 /// and did not name its client. The client can be found in the history by the grant's token.
 fn lacks_client(entry: &Entry) -> bool {
-    matches!(entry.event, Event::Refusal { .. }) && entry.token.is_some() && entry.client().is_none()
+    matches!(entry.event, Event::Refusal { .. })
+        && entry.token.is_some()
+        && entry.client().is_none()
 }
 
 impl Recorder {

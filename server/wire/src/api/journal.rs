@@ -190,7 +190,9 @@ words! {
 }
 
 /// A node that did not run during an outage, or during a part of it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[non_exhaustive]
 pub struct AbsentNode {
     /// The reason why a node did not run.

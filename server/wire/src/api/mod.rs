@@ -112,7 +112,9 @@ pub use health_report::{DeniedClient, HealthReport, LongHolder, RefusedLock, She
 pub use history::{EndedBy, EndedHow, GrantMatches, GrantRecord, GrantState};
 pub use id::HexId;
 pub use job::{Job, JobForgotten, JobState, Run, RunRequest, RunState};
-pub use journal::{AbsenceCause, AbsentNode, Journal, JournalCount, JournalEntry, JournalGap, JournalKind};
+pub use journal::{
+    AbsenceCause, AbsentNode, Journal, JournalCount, JournalEntry, JournalGap, JournalKind,
+};
 pub use lease::{
     KeepAlive, KeepAliveMany, KeptAlive, KeptAliveMany, Lease, LeaseEnded, LeaseGrant, LeaseOpened,
     OpenLease,
