@@ -26,9 +26,7 @@ pub(crate) struct Selection {
     /// Whether the reader wants the latencies or the counts of refusals. Both together would not
     /// fit into one message.
     pub(crate) timings: bool,
-    /// Whether the reader wants the verdicts of policies (allow, deny and so on). This is not sent,
-    /// because another kind of message asks for verdicts.
-    #[serde(skip)]
+    /// Whether the reader wants the verdicts of policies (allow, deny and so on). It then gets no others.
     pub(crate) verdicts: bool,
 }
 
@@ -58,8 +56,7 @@ pub(crate) struct Report {
     pub(crate) steps: Vec<Step>,
     /// The totals of all steps, by domain.
     pub(crate) domains: Domains,
-    /// Filled in by the receiver, from the separate response about verdicts.
-    #[serde(skip)]
+    /// Empty unless the reader wants them.
     pub(crate) verdicts: VerdictSeries,
 }
 

@@ -249,7 +249,15 @@ impl EntryText for JournalEntry {
         let bound = if self.count > 1 { "up to " } else { "" };
         let took = |ms: Option<u64>| format!("{bound}{}", format::duration(ms.unwrap_or_default()));
         match self.kind {
-            JournalKind::Outage | JournalKind::Crash if self.others => "Earlier ones".to_owned(),
+            JournalKind::Outage
+            | JournalKind::Crash
+            | JournalKind::Start
+            | JournalKind::Stop
+            | JournalKind::Leader
+                if self.others =>
+            {
+                "Earlier ones".to_owned()
+            }
             JournalKind::Outage if self.is_unconfirmed() => {
                 "This node has reached no leader".to_owned()
             }
@@ -333,7 +341,9 @@ impl EntryText for JournalEntry {
             JournalKind::GaveUp if self.reason.as_deref() == Some("disconnected") => Some(
                 "Its connection to the leader ended, at either side. The queue may have kept its place for some seconds more",
             ),
-            JournalKind::Expiry if self.extended => Some("An outage had extended its lease"),
+            JournalKind::Expiry if self.held_in_outage => {
+                Some("That time includes an outage, which extends every lease")
+            }
             // The messages of several pauses differ in the time that is left.
             _ if is_pause(self) && self.count > 1 => None,
             // The row already names the holder that the request waited for.

@@ -60,7 +60,7 @@ pub(super) fn of<'a>(
         if let Some(index) = outage_of(row, &outages).filter(|_| topic == Topic::Cluster) {
             incidents[index].rows.push(row.clone());
         } else if let Some(incident) = incidents.iter_mut().rfind(is_continued) {
-            incident.time.end = incident.time.end.max(row.until);
+            incident.time.end = incident.time.end.max(end_of(row));
             incident.rows.push(row.clone());
         } else {
             incidents.push(Incident::new(topic, row));
@@ -75,14 +75,11 @@ pub(super) fn of<'a>(
 
 /// The index of the outage during which the row's events happened.
 fn outage_of(row: &JournalEntry, outages: &[&JournalEntry]) -> Option<usize> {
-    let (first, last) = match row.kind {
-        // Any moment between the bounds of a crash will do.
-        JournalKind::Crash => (row.until, row.at),
-        JournalKind::Concern => (row.at, row.at),
-        _ => (row.at, row.until),
-    };
+    // The row must lie within the outage. Of a crash, any one moment between its bounds will do.
+    let is_crash = row.kind == JournalKind::Crash;
+    let (start, end) = if is_crash { (row.until, row.at) } else { (row.at, end_of(row)) };
     let beyond_ms = |outage: &&JournalEntry| {
-        outage.at.0.saturating_sub(first.0).max(last.0.saturating_sub(outage.until.0))
+        outage.at.0.saturating_sub(start.0).max(end.0.saturating_sub(outage.until.0))
     };
     let (beyond_ms, index) = outages.iter().map(beyond_ms).zip(0..).min()?;
     (beyond_ms <= NOTICED_MS).then_some(index)
@@ -103,6 +100,11 @@ fn topic(row: &JournalEntry) -> Topic<'_> {
     }
 }
 
+/// A member may stay silent for hours, so only the start of its silence draws other rows to it.
+fn end_of(row: &JournalEntry) -> Time {
+    if is_unreachable(row) { row.at } else { row.until }
+}
+
 fn is_unreachable(row: &JournalEntry) -> bool {
     row.reason.as_deref() == Some("members_unreachable")
 }
@@ -118,7 +120,7 @@ fn shared<'a, T: PartialEq>(
 
 impl<'a> Incident<'a> {
     fn new(topic: Topic<'a>, row: &JournalEntry) -> Self {
-        Self { topic, rows: vec![row.clone()], time: row.at..row.until }
+        Self { topic, rows: vec![row.clone()], time: row.at..end_of(row) }
     }
 
     /// The worst row, which gives the incident its name.
@@ -269,9 +271,9 @@ impl<'a> Incident<'a> {
     /// Lists the first few names that `name_of` finds in the rows, with "and more" if there are
     /// others. Events that were counted without their names may or may not have other names.
     fn names(&self, name_of: impl Fn(&JournalEntry) -> Option<&String>) -> String {
-        let rows = self.rows.iter().filter(|row| {
-            !entries::has_code(row, Code::GrantEnded) || self.worst().kind == row.kind
-        });
+        // The refusals of stale holders only repeat their names.
+        let is_of_stale = self.worst().kind == JournalKind::StaleHolder;
+        let rows = self.rows.iter().filter(|row| !is_of_stale || row.kind != JournalKind::Refusal);
         let has_unnamed = rows.clone().any(|row| row.others && name_of(row).is_none());
         let names = rows.filter_map(name_of).map(String::as_str);
         let names = Vec::from_iter(BTreeSet::from_iter(names));

@@ -519,3 +519,11 @@ fn a_concern_with_changing_figures_has_its_latest_words_as_its_headline() {
     let line = incident_lines(&journal_of(vec![seen(20, 90), seen(10, 12)])).concat();
     assert!(line.contains("<strong>The last 90 requests were all denied<"), "{line}");
 }
+
+#[test]
+fn a_long_silence_takes_in_no_later_step() {
+    let silent = json!({"reason": "members_unreachable", "node": 5, "until": Time(59_000)});
+    let crash = entry(JournalKind::Crash, 40, &json!({"node": 1}));
+    let page = journal_of(vec![crash, entry(JournalKind::Concern, 1, &silent)]);
+    assert_eq!(incident_lines(&page).len(), 2);
+}

@@ -146,3 +146,42 @@ fn an_outage_that_goes_on_is_listed_before_anybody_can_record_it() {
     let journal = node.list(Period::Last(3_600_000), ms(40), &Filter::new(Scope::default(), 50));
     assert_eq!(outages(&journal), [(10, 40, true, "")]);
 }
+
+#[test]
+fn a_removal_does_not_turn_an_earlier_absence_into_an_outage() {
+    let [leader, follower] = [1, 2].map(member);
+    loses_leader(&follower, 10);
+    follower.recorder.take_role(Role::FollowerOf(1), ms(20));
+    leader.record_outages(&[&leader, &follower], 2, ms(25));
+    let journal = leader.list(Period::Last(3_600_000), ms(26), &Filter::new(Scope::default(), 50));
+    assert_eq!(outages(&journal), []);
+}
+
+#[test]
+fn a_node_whose_clock_was_set_back_still_tells_its_absences() {
+    let [one, two] =
+        [1, 2].map(|node| Member::start(node, "/nonexistent".as_ref(), 64 << 20, ms(10)));
+    for node in [&one, &two] {
+        node.recorder.set_clock(ms(2));
+        idle(node, 3..=100);
+        loses_leader(node, 100);
+    }
+    assert_eq!(outages(&elect(&[&one, &two], 110)), [(100, 110, true, "")]);
+}
+
+#[test]
+fn a_crash_is_taken_back_if_the_rest_of_the_record_arrives() {
+    let node = member(1);
+    idle(&node, 1..=10);
+    let back = node.restart(ms(30));
+    back.record_crashes();
+    let crashes = || {
+        let journal =
+            back.list(Period::Last(3_600_000), ms(31), &Filter::new(Scope::default(), 50));
+        journal.entries.iter().filter(|entry| entry.kind == JournalKind::Crash).count()
+    };
+    assert_eq!(crashes(), 1);
+    node.recorder.stop(ms(12));
+    node.store.unsaved().into_iter().for_each(|segment| _ = back.store.add(segment));
+    assert_eq!(crashes(), 0);
+}

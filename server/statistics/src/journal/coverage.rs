@@ -198,15 +198,25 @@ impl Coverage {
         self.spans.chunk_by(|one, next| one.run == next.run).filter_map(<[Span]>::last)
     }
 
-    /// The last span of a node.
+    /// The last span of a node. A run whose clock was set has a successor, however it is dated.
     pub(crate) fn last_of(&self, node: u64) -> Option<&Span> {
-        self.spans.iter().rfind(|span| span.run.node == node)
+        let own =
+            self.lasts().filter(|last| last.run.node == node && last.end != Some(End::ClockSet));
+        own.max_by_key(|last| last.to_ms)
     }
 
-    /// When the next run of the same node began, if there is one.
-    fn next_start_ms(&self, run: Run) -> Option<u64> {
-        let next = self.spans.get(self.place(run, u64::MAX))?.run;
-        (next.node == run.node).then_some(next.started_ms)
+    /// The next span of the same run.
+    pub(super) fn successor(&self, span: &Span) -> Option<&Span> {
+        self.spans.get(self.place(span.run, span.from_ms)).filter(|next| next.run == span.run)
+    }
+
+    /// Whether the record of a node goes on where it seemed to have crashed, because the segments
+    /// have arrived since.
+    pub(super) fn refutes(&self, event: &ClusterEvent) -> bool {
+        let What::Crash { node, .. } = event.what else { return false };
+        let at_ms = event.time_ms.start;
+        let mut own = self.spans.iter().filter(|span| span.run.node == node);
+        own.any(|span| span.run.started_ms < at_ms && (span.from_ms..span.to_ms).contains(&at_ms))
     }
 
     /// The latest time at which the run can have crashed whose last span is `last`.
@@ -214,8 +224,9 @@ impl Coverage {
     /// If the run had lived longer, it would have saved its next segment. It also cannot have
     /// outlived the start of its node's next run.
     pub(crate) fn latest_end(&self, last: &Span) -> u64 {
-        let saved_ms = last.due_ms.saturating_add(SAVING_MS);
-        saved_ms.min(self.next_start_ms(last.run).unwrap_or(u64::MAX)).max(last.to_ms)
+        let own = self.spans.iter().filter(|span| span.run.node == last.run.node);
+        let later_starts_ms = own.map(|span| span.run.started_ms).filter(|ms| *ms >= last.to_ms);
+        later_starts_ms.fold(last.due_ms.saturating_add(SAVING_MS), u64::min)
     }
 
     /// The event for a node that does not answer, unless it has shut down.

@@ -160,7 +160,8 @@ impl Event {
 
     /// What happened, without to whom. Events with the same cause are like events.
     pub(super) fn cause(&self) -> impl Hash {
-        let refusal = self.refusal_kind().map(|_kind| self);
+        // A refusal's fields are all part of its cause.
+        let refusal = matches!(self, Self::Refusal { .. }).then_some(self);
         (self.kind(), self.reason(), self.binding(), refusal)
     }
 
@@ -344,7 +345,7 @@ impl Entry {
             Event::Expiry => {
                 let granted_ms = self.took_ms.map(|held_ms| self.at_ms.saturating_sub(held_ms));
                 shape.held_ms = self.took_ms;
-                shape.extended =
+                shape.held_in_outage =
                     self.count == 1 && granted_ms.is_some_and(|ms| ms < self.outage_ms);
             }
             Event::Wait | Event::GaveUp { .. } => shape.waited_ms = self.took_ms,

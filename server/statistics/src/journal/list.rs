@@ -54,7 +54,8 @@ pub(crate) fn events(
 
     let mut journal = Journal::new(Time(grid.from_ms), Time(grid.to_ms), Time(grid.kept_since_ms));
     let of_period = timeline.events().iter().filter(|event| event.touches(&grid.row_times_ms()));
-    let mut of_cluster = Vec::from_iter(of_period.filter_map(ClusterEvent::shape));
+    let standing = of_period.filter(|event| !view.contents.coverage.refutes(event));
+    let mut of_cluster = Vec::from_iter(standing.filter_map(ClusterEvent::shape));
     // An outage hits everybody, so no filter by name hides it.
     of_cluster.retain(|it| it.kind == JournalKind::Outage || filter.is_of_cluster());
     for alike in of_cluster.chunk_by(|one, next| one.kind == next.kind) {

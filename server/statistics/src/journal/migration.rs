@@ -9,7 +9,7 @@
 
 use super::coverage::{Coverage, End, Role, Run, Span, due_ms};
 use super::entry::{Entry, Event, Group, Names, OUT_OF_SCOPE, Rule};
-use super::row::{FORMAT, Row, Sum, encode};
+use super::row::{FORMAT, Row, Segment, Sum, encode};
 use super::store::{CONTENTS, Contents};
 use super::tier::{MINUTE_MS, Tier};
 use super::timeline::{ClusterEvent, Timeline, What};
@@ -27,8 +27,35 @@ use std::ops::ControlFlow;
 /// The most bytes that one transaction converts. The smallest file has several times that free.
 const BATCH_BYTES: usize = 256 << 10;
 
+/// Converts the journal of an earlier release, if there is one, and puts it in the place of `own`.
+/// After a rollback both exist, and the converted one is then returned for [`drain`].
+pub(super) fn adopt(own: &JournalFile) -> Option<JournalFile> {
+    let old = own.of_first_format()?;
+    let fault = match convert(&old) {
+        Ok(()) if own.bytes() > 0 => return Some(old),
+        Ok(()) => old.rename_to(own).err()?,
+        Err(fault) => fault,
+    };
+    tracing::warn!(%fault, "journal.redb of the earlier release is not taken over");
+    if matches!(fault, JournalFault::Damaged(_)) {
+        let _ = old.remove();
+    }
+    None
+}
+
+/// Passes the segments of a converted journal to `save`, and deletes it.
+pub(super) fn drain(
+    old: &JournalFile,
+    mut save: impl FnMut(&[Segment]) -> Result<(), JournalFault>,
+) -> Result<(), JournalFault> {
+    in_batches(old, CONTENTS, |rows| {
+        save(&Vec::from_iter(rows.iter().filter_map(|(_, bytes)| Segment::received(bytes))))
+    })?;
+    old.remove()
+}
+
 /// Opens the file, and converts what is left to convert.
-pub(super) fn convert(file: &JournalFile) -> Result<(), JournalFault> {
+fn convert(file: &JournalFile) -> Result<(), JournalFault> {
     file.open()?;
     let mut timeline = Timeline::default();
     in_batches(file, Tier::Minute.keys(0..0).start, |mut rows| {
@@ -48,7 +75,7 @@ pub(super) fn convert(file: &JournalFile) -> Result<(), JournalFault> {
 }
 
 /// Passes the rows from the key `next` on to `take`, which may write to the file.
-pub(super) fn in_batches(
+fn in_batches(
     file: &JournalFile,
     mut next: JournalKey,
     mut take: impl FnMut(Vec<(JournalKey, Vec<u8>)>) -> Result<(), JournalFault>,

@@ -518,7 +518,7 @@ fn nothing_folds_across_an_outage_in_any_tier_and_an_expiry_tells_of_it() {
         let denials = of_kind(&journal, JournalKind::Denial);
         assert!(denials.iter().all(|it| it.at == it.until), "{hours} h: {denials:#?}");
         let expiries = of_kind(&journal, JournalKind::Expiry);
-        assert_eq!(Vec::from_iter(expiries.iter().map(|it| it.extended)), [true, false]);
+        assert_eq!(Vec::from_iter(expiries.iter().map(|it| it.held_in_outage)), [true, false]);
     }
 }
 

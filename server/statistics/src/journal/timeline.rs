@@ -79,22 +79,24 @@ impl What {
 impl ClusterEvent {
     /// Takes in a record that begins no earlier, if that is of the same event.
     fn absorb(&mut self, next: &Self) -> bool {
-        let is_same = match (&self.what, &next.what) {
-            // A leader that stands still may then step down. For clients, that is one outage.
-            (What::Standstill(_), What::Outage { .. }) => {
-                next.time_ms.start <= self.time_ms.end + OUTAGE_MS_MIN
-            }
-            // A node may crash again within the time that bounds its first crash.
-            (What::Crash { .. }, _) => next.time_ms.start == self.time_ms.start,
-            _ => next.time_ms.start <= self.time_ms.end,
-        };
-        if !is_same || self.what.subject() != next.what.subject() {
-            return false;
-        }
+        let (end_ms, next_ms) = (self.time_ms.end, next.time_ms.start);
         match (&mut self.what, &next.what) {
-            (What::Crash { .. }, What::Crash { is_back: true, .. }) => *self = next.clone(),
-            (What::Crash { .. }, _) => return true,
-            (What::Standstill(_), What::Outage { .. }) => self.what = next.what.clone(),
+            (own, other) if own.subject() != other.subject() => return false,
+            // The node's own record of a crash is better than that of its silence.
+            (What::Crash { .. }, What::Crash { is_back, .. }) => {
+                let is_same = next_ms == self.time_ms.start;
+                if is_same && *is_back {
+                    self.clone_from(next);
+                }
+                return is_same;
+            }
+            // A leader that stands still may then step down. For clients, that is one outage.
+            (own @ What::Standstill(_), What::Outage { .. })
+                if next_ms <= end_ms + OUTAGE_MS_MIN =>
+            {
+                own.clone_from(&next.what);
+            }
+            _ if end_ms < next_ms => return false,
             (What::Outage { nodes, .. }, What::Outage { nodes: more, .. }) => {
                 nodes.extend(more);
                 nodes.sort_unstable();
@@ -102,7 +104,7 @@ impl ClusterEvent {
             }
             _ => {}
         }
-        self.time_ms.end = self.time_ms.end.max(next.time_ms.end);
+        self.time_ms.end = end_ms.max(next.time_ms.end);
         true
     }
 
@@ -151,8 +153,13 @@ impl Timeline {
         }
     }
 
-    pub(crate) fn lacks(&self, event: &ClusterEvent) -> bool {
-        event.time_ms.end >= self.floor_ms && !self.events.contains(event)
+    /// Whether this end of a run is still to be recorded. A run that went on unsaved has not crashed.
+    pub(crate) fn lacks(&self, end: &ClusterEvent) -> bool {
+        let is_unsaved = |it: &ClusterEvent| matches!(it.what, What::Unsaved(_));
+        let is_told = |it: &ClusterEvent| {
+            it == end || (is_unsaved(it) && it.time_ms.start == end.time_ms.start)
+        };
+        end.time_ms.end >= self.floor_ms && !self.events.iter().any(is_told)
     }
 
     pub(crate) fn forget(&mut self, before_ms: u64) {

@@ -57,7 +57,7 @@ fn too_many_bindings_keep_their_sum_and_the_one_that_denies() {
     assert!(seen.capped && seen.bindings.iter().any(|row| row.name == "rare"));
 
     let question = Question::new(900_000, selection()).expect("a ring");
-    let report = member.recorder.verdicts(&question, steps * 15_000).expect("a ring");
+    let report = member.recorder.report(&question, steps * 15_000).expect("a ring");
     // A busy binding takes three bytes for each count, where these take one.
     assert!(3 * encode(&report).len() < REPORT_BYTES_MAX);
 }

@@ -14,7 +14,7 @@ use super::migration;
 use super::row::{Row, Segment, Sum, encode};
 use super::store::{CONTENTS, Contents, Store};
 use super::tier::{MINUTE_MS, Tier};
-use leasehold_node::{JournalFault, JournalFile, JournalKey, JournalVisitor};
+use leasehold_node::{JournalFault, JournalKey, JournalVisitor};
 use leasehold_wire::api::Journal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
@@ -65,38 +65,20 @@ impl Writer {
         if self.contents.is_some() {
             return Ok(());
         }
-        if let Some(old) = self.store.file.of_first_format()
-            && let Err(fault) = self.take_over(&old)
-        {
-            let JournalFault::Damaged(_) = fault else { return Err(fault) };
-            tracing::warn!(%fault, "the journal of the earlier release is dropped");
-            old.remove()?;
-        }
+        let rolled_back = migration::adopt(&self.store.file);
         let file = &self.store.file;
         match file.open().and_then(|()| file.read(Contents::read)) {
             Ok(contents) => {
-                self.opened(contents.unwrap_or_default());
+                let mut contents = contents.unwrap_or_default();
+                if let Some(old) = rolled_back {
+                    migration::drain(&old, |segments| self.save_into(&mut contents, segments))?;
+                }
+                self.opened(contents);
                 Ok(())
             }
             Err(fault @ JournalFault::Damaged(_)) => self.replace(&fault),
             Err(fault) => Err(fault),
         }
-    }
-
-    /// Converts the journal of an earlier release, and makes it this one. After a rollback both
-    /// files exist, and then only its segments are taken.
-    fn take_over(&mut self, old: &JournalFile) -> Result<(), JournalFault> {
-        migration::convert(old)?;
-        if self.store.file.bytes() == 0 {
-            return old.rename_to(&self.store.file);
-        }
-        self.store.file.open()?;
-        let mut contents = self.store.file.read(Contents::read)?.unwrap_or_default();
-        migration::in_batches(old, CONTENTS, |rows| {
-            let segments = rows.iter().filter_map(|(_, bytes)| Segment::received(bytes));
-            self.save_into(&mut contents, &Vec::from_iter(segments))
-        })?;
-        old.remove()
     }
 
     fn replace(&mut self, fault: &JournalFault) -> Result<(), JournalFault> {

@@ -35,8 +35,6 @@ enum Message<'a> {
     Fetch { has: Coverage, wants_draft: bool },
     /// Asks for a [`Report`]: the figures of the last minutes, in steps of seconds.
     Steps(Question),
-    /// Asks for the time and the verdicts of a [`Report`].
-    Verdicts(Question),
     /// Announces that the member with this id is about to be removed.
     Removing(u64),
 }
@@ -86,9 +84,6 @@ impl Shared {
             Message::Steps(question) => {
                 Some(self.recorder.report(&question, steady_ms)?.into_bytes())
             }
-            Message::Verdicts(question) => {
-                Some(encode(&self.recorder.verdicts(&question, steady_ms)?))
-            }
         }
     }
 }
@@ -126,7 +121,7 @@ impl Keeper {
         saver.opened().await;
         loop {
             let round = self.fetch(false).await;
-            self.record_unclean_ends(&round);
+            self.record_unclean_ends();
             if let Some(request) = round.saving {
                 saver.tried(request).await;
             }
@@ -204,17 +199,7 @@ impl Keeper {
     /// Asks each member for its figures of the last minutes, in the steps of seconds that it keeps
     /// in memory. The report is `None` for a member that does not answer.
     pub(super) async fn steps(&self, question: Question) -> Vec<(u64, Option<Report>)> {
-        let of_verdicts = question.selection.verdicts;
-        let message =
-            if of_verdicts { Message::Verdicts(question) } else { Message::Steps(question) };
-        let answers = self.node.reports(Topic::Journal, encode(&message)).await;
-        let read = |bytes: Vec<u8>| {
-            if !of_verdicts {
-                return decode(&bytes).ok();
-            }
-            let (now_ms, verdicts) = decode(&bytes).ok()?;
-            Some(Report { now_ms, verdicts, ..Report::default() })
-        };
-        answers.into_iter().map(|(id, bytes)| (id, bytes.and_then(read))).collect()
+        let answers = self.node.reports(Topic::Journal, encode(&Message::Steps(question))).await;
+        answers.into_iter().map(|(id, bytes)| (id, bytes.and_then(|it| decode(&it).ok()))).collect()
     }
 }

@@ -3,7 +3,6 @@
 
 use super::{Keeper, Shared};
 use crate::journal::absence;
-use crate::journal::period::Round;
 use std::time::Duration;
 
 /// A new leader asks the members this often, until a majority has told its absences. A member that
@@ -24,7 +23,7 @@ impl Keeper {
                 let voters = self.node.voters();
                 let told = voters.iter().filter(|id| round.witnesses.contains(id)).count();
                 if 2 * told > voters.len() {
-                    self.record_unclean_ends(&round);
+                    self.record_unclean_ends();
                     round.absences.retain(|absence| voters.contains(&absence.node));
                     let is_complete = told == voters.len();
                     recorder.record(&absence::outages(&round.absences, voters.len(), is_complete));
@@ -35,13 +34,9 @@ impl Keeper {
         }
     }
 
-    /// Records how this node's earlier runs have ended, unless that is on record. It waits for a
-    /// `round` that has brought nothing new, because a run whose end is still missing looks crashed.
-    pub(super) fn record_unclean_ends(&self, round: &Round) {
-        let Shared { store, saver, recorder, served_ms, .. } = &*self.shared;
-        if round.saving.is_some() || !saver.has_opened() {
-            return;
-        }
+    /// Records how this node's earlier runs have ended, unless that is on record.
+    pub(super) fn record_unclean_ends(&self) {
+        let Shared { store, recorder, served_ms, .. } = &*self.shared;
         // In a cluster, the members have the segments that this node could not save.
         let is_alone = self.node.other_members().is_empty();
         let led_ms = if is_alone { *served_ms } else { 0 };

@@ -27,7 +27,7 @@ use crate::places::Configured;
 use crate::report::{Question, Report, STEPS_MAX, STEPS_MS};
 use crate::ring::Ring;
 use crate::strain::Strain;
-use crate::verdicts::{VerdictSeries, Verdicts};
+use crate::verdicts::Verdicts;
 use leasehold_core::{ClientId, Token};
 use leasehold_wire::api::Stage;
 use std::mem::take;
@@ -326,22 +326,14 @@ impl Recorder {
         let ring = STEPS_MS.iter().position(|ms| *ms == question.step_ms)?;
         let mut past = self.past.lock();
         self.flush(&mut past, self.clock.at(steady_ms));
+        if question.selection.verdicts {
+            let steps =
+                Vec::from_iter(past.verdict_rings[ring].newest_first().take(question.steps));
+            let verdicts = Verdicts::series(&steps);
+            return Some(Report { now_ms: past.flushed_ms, verdicts, ..Report::default() });
+        }
         let steps = past.rings[ring].newest_first();
         Some(Report::of(question, past.flushed_ms, steps, &self.configured()))
-    }
-
-    /// As [`Self::report`], for the verdicts of bindings. Also returns a time that lies in the
-    /// newest step.
-    pub(crate) fn verdicts(
-        &self,
-        question: &Question,
-        steady_ms: u64,
-    ) -> Option<(u64, VerdictSeries)> {
-        let ring = STEPS_MS.iter().position(|ms| *ms == question.step_ms)?;
-        let mut past = self.past.lock();
-        self.flush(&mut past, self.clock.at(steady_ms));
-        let steps = Vec::from_iter(past.verdict_rings[ring].newest_first().take(question.steps));
-        Some((past.flushed_ms, Verdicts::series(&steps)))
     }
 
     /// Calls `look` with what this process has recorded in the last [`WINDOW_MS`].

@@ -251,9 +251,9 @@ pub struct JournalEntry {
     /// reaches the start or the end of the period.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub at_least: bool,
-    /// Whether an outage began while the expired grant was held, and so extended its lease.
+    /// Whether an outage began while the expired grant was held. An outage extends every lease.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub extended: bool,
+    pub held_in_outage: bool,
     /// The nodes that are known to have been down or frozen during an outage.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<AbsentNode>,
@@ -367,7 +367,7 @@ impl JournalEntry {
             others: false,
             scattered: false,
             at_least: false,
-            extended: false,
+            held_in_outage: false,
             nodes: Vec::new(),
             operation: None,
             reason: None,

@@ -24,8 +24,16 @@ use crate::configured;
 /// The expected API responses.
 const EXPECTED: &str = "expected.json";
 /// The data files of all formats, without the lock file.
-const FILES: [&str; 7] =
-    ["format", "log.wal", "log.redb", "watermark", "state.redb", "history.redb", "journal.redb"];
+const FILES: [&str; 8] = [
+    "format",
+    "log.wal",
+    "log.redb",
+    "watermark",
+    "state.redb",
+    "history.redb",
+    "journal.redb",
+    "journal-2.redb",
+];
 /// How the name of a node's copy of an issuer's keys begins.
 const ISSUER_KEYS: &str = "jwt-keys-";
 /// The time of the recording. Releases from 0.5.0 on have this file.
