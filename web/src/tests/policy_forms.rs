@@ -261,6 +261,17 @@ fn a_conflict_shows_both_edits_and_never_brings_a_replaced_rule_back() {
 }
 
 #[test]
+fn the_browser_may_not_restore_old_edits_into_the_form_of_a_newer_revision() {
+    let api = api(binding(&json!({})), Value::Null);
+    for (address, is_off) in
+        [("bind?binding=pay", true), ("rules?binding=pay", true), ("rules", false)]
+    {
+        let page = visit(get(address), &api);
+        assert_eq!(page.body.contains(r#"method="post" autocomplete="off">"#), is_off, "{address}");
+    }
+}
+
+#[test]
 fn a_form_that_is_sent_twice_ends_as_the_first_time() {
     // The visitor's principal is `cel`.
     let colleagues = api(binding(&json!({})), Value::Null);
