@@ -261,6 +261,20 @@ fn a_conflict_shows_both_edits_and_never_brings_a_replaced_rule_back() {
 }
 
 #[test]
+fn an_edit_is_kept_if_somebody_has_removed_the_binding() {
+    let api = |call: &Request| match &*call.path {
+        "/v1/bindings/pay" => problem(404, Code::NotFound),
+        _ => sample(call, "cel", 0),
+    };
+    for (name, field) in [("bind", "set.rules"), ("rules", "rule-1")] {
+        let fields = [("binding", "pay"), ("seen", "2"), (field, "my rule"), ("reason", "why")];
+        let page = visit(form(name, &fields), api);
+        assert!(page.status == 404 && page.writes().is_empty(), "{name}");
+        assert!(page.body.contains(&format!(r#"name="{field}" value="my rule""#)), "{name}");
+    }
+}
+
+#[test]
 fn the_browser_may_not_restore_old_edits_into_the_form_of_a_newer_revision() {
     let api = api(binding(&json!({})), Value::Null);
     for (address, is_off) in
