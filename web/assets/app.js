@@ -62,8 +62,9 @@
   }
 
   // Going back to the answer to a POST would give the browser's error page, because no page is
-  // stored. After this call, the browser fetches the form instead.
-  if (document.querySelector("form[method=post]")) history.replaceState(null, "");
+  // stored. After this call, the browser fetches the form instead. The fields of an unsent form
+  // exist only in that POST, so there a reload must repeat it.
+  if (document.querySelector("form[method=post]:not(#unsent)")) history.replaceState(null, "");
 
   // The rest refreshes the page. The server marks the pages that need no refresh, such as forms.
   if (document.body.hasAttribute("data-static")) return;

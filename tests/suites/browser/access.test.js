@@ -99,3 +99,22 @@ test("a second Enter does not hide the secret of a new credential", async (t) =>
   assert.deepEqual(wasSent, [true, false]);
   assert.match(await page.getByLabel("Secret").inputValue(), /^lhs_/);
 });
+
+test("what was typed survives an ended session and a reload", async (t) => {
+  const page = await open(t, node.ui("create-credential"));
+  await signIn(page, admin);
+  await type(page.getByLabel("Principal"), "latecomer");
+  await type(page.getByLabel("Reason"), "back from lunch");
+  await page.context().clearCookies();
+  await enter(page.getByRole("button", { name: "Create" }));
+  await shows(page, "You are signed out");
+  await page.reload();
+  await shows(page, "back from lunch");
+
+  const other = await page.context().newPage();
+  await other.goto(node.ui("sign-in"));
+  await signIn(other, admin);
+  await page.bringToFront();
+  await enter(page.getByRole("button", { name: "Send again" }));
+  assert.match(await page.getByLabel("Secret").inputValue(), /^lhs_/);
+});
