@@ -85,6 +85,18 @@ async fn only_a_bounded_form_of_this_site_acts() {
 }
 
 #[actix_web::test]
+async fn the_fields_of_another_sites_form_are_not_offered_to_be_sent_again() {
+    let alone = alone(Leader::Here).await;
+    for (site, status, is_shown) in [("same-origin", 404, true), ("cross-site", 403, false)] {
+        let request = post("/ui/rules", "binding=gone&rule-1=planted");
+        let page = exchange(&alone, request.insert_header(("Sec-Fetch-Site", site))).await;
+        let html = String::from_utf8_lossy(&page.body);
+        assert!(page.status == status && html.contains("planted") == is_shown, "{site}: {html}");
+    }
+    alone.app.node.shutdown().await;
+}
+
+#[actix_web::test]
 async fn beyond_the_bound_on_pages_actions_and_assets_are_served() {
     let alone = alone(Leader::Here).await;
     acquire(&alone, "pay").await;
