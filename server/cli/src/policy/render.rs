@@ -40,12 +40,14 @@ pub fn about(about: &PolicyAbout) -> String {
 /// One line, such as `adjust: TTL at most 30s`.
 #[must_use]
 pub fn outcome(outcome: &PolicyOutcome) -> String {
+    // The retry delay is at most an hour, but a pause can be longer.
+    let delay_ms = outcome.pause_ms.or(outcome.retry_after_ms.map(u64::from));
     let parts = [
         outcome.reason.clone(),
         outcome.ttl_ms.map(|ms| format!("TTL at most {}", human(ms))),
         outcome.wait_ms.map(|ms| format!("wait at most {}", human(ms))),
         outcome.priority.map(|priority| format!("priority {priority}")),
-        outcome.retry_after_ms.map(|ms| format!("try again in {}", human(ms.into()))),
+        delay_ms.map(|ms| format!("try again in {}", human(ms))),
     ];
     let parts = join(parts.into_iter().flatten(), "; ");
     let code = outcome.code.as_ref().map(|code| format!(" ({code})")).unwrap_or_default();
@@ -444,4 +446,18 @@ pub(super) fn caveats(tested: &Backtested) -> Vec<String> {
 
 fn join(parts: impl Iterator<Item = String>, between: &str) -> String {
     parts.collect::<Vec<_>>().join(between)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_is_shown_with_its_whole_length() {
+        for (pause_ms, delay) in [(Some(72_000_000), "in 20h"), (None, "in 1h")] {
+            let retry_after_ms = Some(3_600_000);
+            let said = PolicyOutcome { retry_after_ms, pause_ms, ..PolicyOutcome::default() };
+            assert!(outcome(&said).ends_with(delay), "{said:?}");
+        }
+    }
 }
