@@ -43,6 +43,13 @@ fn an_outage_and_a_flood_last_but_a_crash_does_not() {
     assert!(!crash.contains("55 s") && !crash.contains("<small>to "));
 }
 
+#[test]
+fn a_capped_journal_is_not_blamed_on_a_flood_alone() {
+    let mut journal = Journal::new(Time(0), Time(60_000), Time(0));
+    journal.capped = true;
+    assert!(page_of(&journal).contains("or not all actions of operators"));
+}
+
 /// An entry with these fields, at this second.
 fn entry(kind: JournalKind, second: u64, fields: &Value) -> JournalEntry {
     let mut whole = json!(JournalEntry::new(kind, Time(second * 1_000)));

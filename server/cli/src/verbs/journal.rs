@@ -99,11 +99,13 @@ fn render(journal: &Journal, is_by_name: bool) -> String {
     let mut lines = vec![format!("From {} to {}:", journal.from, journal.to)];
     lines.push(table.text_or("Nothing is on record."));
     lines.extend(journal.gaps.iter().map(gap));
-    // `capped` means that some events were counted without their lock and client. An `others` entry
-    // in the table shows that already, but a search by name finds only some of those entries.
+    // A flood is the usual cause of `capped`. An `others` entry in the table shows that already,
+    // but a search by name finds only some of those entries.
     if journal.capped && (is_by_name || !journal.entries.iter().any(|one| one.others)) {
         lines.push(
-            "A flood was counted without its names, so some events may be missing.".to_owned(),
+            "A flood was counted without its names, or not all actions of operators could be \
+             searched. So some events may be missing."
+                .to_owned(),
         );
     }
     for node in &journal.missing_nodes {
@@ -208,6 +210,13 @@ mod tests {
         assert_eq!(details(&wait), "waited 40s, token 17");
         wait.count = 3;
         assert_eq!(details(&wait), "waited up to 40s");
+    }
+
+    #[test]
+    fn a_capped_journal_is_not_blamed_on_a_flood_alone() {
+        let mut journal = Journal::new(Time(0), Time(60_000), Time(0));
+        journal.capped = true;
+        assert!(render(&journal, false).contains("or not all actions of operators"));
     }
 
     #[test]

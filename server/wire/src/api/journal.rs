@@ -32,8 +32,8 @@ pub struct Journal {
     pub actions: Vec<JournalEntry>,
     /// The numbers of events in `entries` by kind, most frequent first.
     pub counts: Vec<JournalCount>,
-    /// Whether some events were counted without their lock or client, and so may match the filters
-    /// or the scope without being listed.
+    /// Whether some events may match the filters or the scope without being listed. Either they
+    /// were counted without their lock or client, or not all audit records could be searched.
     pub capped: bool,
     /// The start of each outage that touches the period, oldest first, whichever kinds were asked
     /// for. Events on the two sides of an outage do not belong together.
