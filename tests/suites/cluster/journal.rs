@@ -254,6 +254,8 @@ fn a_dead_member_its_removal_and_a_forced_release_are_listed() {
     for (query, expected) in [
         ("kind=action&domain=pay", json!([["force_release_now", null, "hangs"]])),
         ("kind=action&domain=other", json!([])),
+        ("kind=action,member&client_id=stuck", json!([["force_release_now", null, "hangs"]])),
+        ("kind=action,member&client_id=other", json!([])),
         ("kind=member", json!([["remove_node", dead, "burnt"]])),
         ("kind=crash", json!([["silent", dead, null]])),
     ] {

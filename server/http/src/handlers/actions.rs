@@ -10,6 +10,7 @@ use super::audit;
 use crate::app::App;
 use leasehold_access::{Caller, Permission};
 use leasehold_convert::to_wire;
+use leasehold_core::ClientId;
 use leasehold_core::command::{Action, ClusterChange};
 use leasehold_core::outcome::AuditResult;
 use leasehold_core::search::lower_case;
@@ -28,6 +29,9 @@ const RESULT_MS: u64 = 600_000;
 /// to some resources. Each takes a search of the grant history, to learn whether the lease had a
 /// lock in that scope.
 const REVOCATIONS_MAX: usize = 64;
+/// How many forced releases are considered for a filter by client. Each takes a look-up in the
+/// grant history, to learn whose grant it was.
+const RELEASES_MAX: usize = 256;
 /// The kinds of journal entries that audit records become.
 const KINDS: [JournalKind; 3] = [JournalKind::Binding, JournalKind::Member, JournalKind::Action];
 
@@ -41,8 +45,9 @@ pub(super) async fn add(
     kinds: &[JournalKind],
 ) -> Result<(), Failure> {
     let is_wanted = |kind: &JournalKind| kinds.is_empty() || kinds.contains(kind);
-    // No action names a client.
-    if filter.client.is_some() || !KINDS.iter().any(is_wanted) {
+    // Only forced releases match a client, and only an operator may see them.
+    let lists_releases = is_wanted(&JournalKind::Action) && caller.may(Permission::Operate).is_ok();
+    if (filter.client.is_some() && !lists_releases) || !KINDS.iter().any(is_wanted) {
         return Ok(());
     }
     let is_running = app.statistics.now().0 < journal.to.0 + AHEAD_MS;
@@ -65,6 +70,9 @@ pub(super) async fn add(
             && is_wanted(&entry.kind)
             && matches(filter, &entry)
     });
+    if let Some(client) = &filter.client {
+        journal.capped |= keep_releases_of(app, caller, client, &mut records).await?;
+    }
     let mut readable = BTreeSet::new();
     if caller.may(Permission::Operate).is_ok() {
         if !caller.read_scope.is_whole() {
@@ -121,6 +129,37 @@ fn drop_old_revocations(newest_first: &mut Vec<AuditEntry>) -> bool {
         !is_revocation || count <= REVOCATIONS_MAX
     });
     count > REVOCATIONS_MAX
+}
+
+/// Keeps only the forced releases of the client's grants. Returns whether some may be missing.
+///
+/// The token of a release that failed may be another team's, so such a record is never kept.
+async fn keep_releases_of(
+    app: &App,
+    caller: &Caller,
+    client: &ClientId,
+    newest_first: &mut Vec<AuditEntry>,
+) -> Result<bool, Failure> {
+    let (mut count, mut may_lack_some) = (0, false);
+    for audited in std::mem::take(newest_first) {
+        let Action::ForceRelease { resource, token, .. } = &audited.record.order.action else {
+            continue;
+        };
+        let is_done = audited.record.result == AuditResult::Done;
+        if !is_done || !caller.read_scope.covers(resource.as_str()) {
+            continue;
+        }
+        count += 1;
+        if count > RELEASES_MAX {
+            return Ok(true);
+        }
+        let holder = app.node.client_of_grant(*token).await?;
+        may_lack_some |= holder.is_none();
+        if holder.as_ref() == Some(client) {
+            newest_first.push(audited);
+        }
+    }
+    Ok(may_lack_some)
 }
 
 /// Converts an audit record. The entry says who acted and why only if the caller may read the

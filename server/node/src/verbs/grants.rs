@@ -342,6 +342,15 @@ impl Node {
         self.inner.history.complete_since_ms()
     }
 
+    /// The client of a live or ended grant, as far as this node knows it. It needs no leader.
+    pub async fn client_of_grant(&self, token: Token) -> Result<Option<ClientId>, Failure> {
+        let live = self.table().grant(token).map(|grant| grant.owner.client.clone());
+        if live.is_some() {
+            return Ok(live);
+        }
+        Ok(self.record(token).await?.map(|record| record.grant.owner.client.clone()))
+    }
+
     /// The grant with a token.
     pub async fn grant(
         &self,
