@@ -2,7 +2,7 @@
 
 use super::figures::DOMAINS_MAX;
 use super::journal::testing::{Member, acquire, refuse, timings, wait};
-use super::report::{Question, Report};
+use super::report::Question;
 use super::*;
 use leasehold_core::{Owner, Principal, Token};
 use leasehold_node::{Ending, REPORT_BYTES_MAX};
