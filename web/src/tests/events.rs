@@ -301,7 +301,8 @@ fn an_outage_takes_in_no_request_that_failed_before_or_after_it() {
     let refused = |second| entry(JournalKind::Refusal, second, &json!({"reason": "no_leader"}));
     let outage = entry(JournalKind::Outage, 20, &json!({"until": Time(25_000)}));
     let page = journal_of(vec![refused(30), refused(22), outage, refused(15)]);
-    assert!(page.contains("1 request failed") && page.contains("No leader, 2 times"), "{page}");
+    let [after, outage, before] = incident_lines(&page)[..] else { panic!("{page}") };
+    assert!([after, outage, before].iter().all(|it| it.contains("1 request failed")), "{page}");
 }
 
 #[test]

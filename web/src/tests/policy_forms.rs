@@ -450,7 +450,7 @@ fn a_paused_lock_is_not_called_free() {
             journal["entries"][0]["until"] = time(paused);
         });
         let page = visit(get("lock?resource=a"), api);
-        let says = ["a policy paused a request", ">Free<", "Nobody waits"]
+        let says = ["a policy paused a request", "<strong>Free<", "Nobody waits"]
             .map(|it| page.body.contains(it));
         assert_eq!(says, [is_paused, !is_paused, !is_paused], "{granted} {paused}");
     }

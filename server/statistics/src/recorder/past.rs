@@ -215,8 +215,14 @@ impl Recorder {
     fn end_role_if_frozen(&self, past: &mut Past, now_ms: u64) {
         let is_missed = |tick_ms: &mut u64| now_ms > *tick_ms + FROZEN_AFTER_MS;
         if let Some(frozen_ms) = past.next_tick_ms.take_if(is_missed) {
+            // A process that thaws answers its waiting requests before this flush. Their events
+            // must not be listed in the minute of the freeze.
+            self.fold_fresh(past);
+            let is_after_thaw = |it: &mut Entry| it.at_ms > frozen_ms + FROZEN_AFTER_MS;
+            let later = past.sum.entries.extract_if(.., is_after_thaw).collect();
             past.end = Some(End::Freeze);
             self.seal(past, frozen_ms);
+            past.sum.entries = later;
             past.end = None;
             past.role = Role::Leaderless;
             past.from_ms = past.from_ms.max(now_ms);
