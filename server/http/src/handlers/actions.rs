@@ -66,7 +66,10 @@ pub(super) async fn add(
     };
     records.retain(|record| {
         let entry = entry(record, false);
-        (journal.from.0..to_ms).contains(&entry.at.0)
+        // A change of members belongs to every period that it reaches into, as an outage does.
+        let reaches_in = entry.kind == JournalKind::Member && journal.from < entry.until;
+        entry.at.0 < to_ms
+            && (journal.from <= entry.at || reaches_in)
             && is_wanted(&entry.kind)
             && matches(filter, &entry)
     });
