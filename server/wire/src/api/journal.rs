@@ -180,11 +180,11 @@ words! {
     /// The reason why a node did not run.
     #[non_exhaustive]
     AbsenceCause {
-        /// It ended without shutting down.
+        /// The node ended without shutting down.
         Crash = "crash",
-        /// It shut down.
+        /// The node shut down.
         Stop = "stop",
-        /// Its process was frozen.
+        /// The node's process was frozen.
         Freeze = "freeze",
     }
 }
