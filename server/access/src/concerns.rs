@@ -32,12 +32,17 @@ impl Access {
         }
         all.extend(self.key_sets.iter().filter_map(KeySet::concern));
         if self.allows_anonymous() {
-            all.push(warning("node_open", format!("{}.", AccessSettings::ANONYMOUS)));
+            let finding = "This node allows anonymous access: anyone who reaches it can acquire or \
+                force-release any lock and change any policy.";
+            let advice = "docs/security.md explains how to switch to `--auth required`.";
+            all.push(warning("node_open", finding.to_owned()).advise(advice));
         }
         // The two differ if the cluster has recorded that it requires authentication, and this node
         // was started without `--auth required`.
         if self.settings.auth != self.mode() {
-            all.push(warning("auth_overridden", format!("{}.", AccessSettings::OVERRIDDEN)));
+            let finding = format!("{}.", AccessSettings::OVERRIDDEN);
+            let advice = format!("{}.", AccessSettings::OVERRIDDEN_ADVICE);
+            all.push(warning("auth_overridden", finding).advise(&advice));
         }
         if self.mode() != AuthMode::Off {
             all.extend(self.next_expiry());
@@ -73,18 +78,21 @@ impl Access {
             .into_values()
             .filter(|&(end, start, _)| end > now && end - now < threshold(end, start));
         let (end, start, id) = near.min()?;
-        let message = format!(
-            "The credential {id} expires at {}. To extend it, repeat the `leasehold credential \
-             create` command that made it, with `--replace {id}`.",
-            Time(end)
+        let finding = format!("The credential {id} expires at {}.", Time(end));
+        let advice = format!(
+            "To extend it, repeat the `leasehold credential create` command that made it, with \
+             `--replace {id}`."
         );
         let (value, threshold) = (end - now, threshold(end, start));
-        Some(Concern::new(Severity::Warning, "credential_expires", message, value, threshold))
+        Some(
+            Concern::new(Severity::Warning, "credential_expires", finding, value, threshold)
+                .advise(&advice),
+        )
     }
 }
 
 /// A concern that measures nothing. It gets the value 1 and the threshold 0, because every concern
 /// has both fields.
-fn warning(code: &'static str, message: String) -> Concern<'static> {
-    Concern::new(Severity::Warning, code, message, 1, 0)
+fn warning(code: &'static str, finding: String) -> Concern<'static> {
+    Concern::new(Severity::Warning, code, finding, 1, 0)
 }

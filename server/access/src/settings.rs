@@ -64,15 +64,13 @@ impl Default for AccessSettings {
 }
 
 impl AccessSettings {
-    /// The warning of a node that allows anonymous access from other machines.
-    pub const ANONYMOUS: &str = "This node allows anonymous access: anyone who reaches it can acquire \
-        or force-release any lock and change any policy. docs/security.md explains how to switch \
-        to `--auth required`";
     /// The warning of a node that was started without `--auth required`, although its cluster
     /// requires authentication.
     pub const OVERRIDDEN: &str = "The cluster requires authentication, so this node does too, \
-        although it was started without `--auth required`. Add that flag, or have an admin run \
-        `leasehold cluster reopen`";
+        although it was started without `--auth required`";
+    /// What to do about [`AccessSettings::OVERRIDDEN`].
+    pub const OVERRIDDEN_ADVICE: &str =
+        "Add that flag, or have an admin run `leasehold cluster reopen`";
 
     /// The URL of `--jwt-issuer`.
     pub(crate) fn jwt_issuer(&self) -> Option<&str> {

@@ -157,13 +157,16 @@ impl Tls {
     pub(crate) fn lost_names(&self) -> Option<Concern<'static>> {
         let count = self.names.lost.len() as u64;
         (count > 0).then(|| {
-            let message = format!(
+            let finding = format!(
                 "The certificate in {} no longer covers {}, so new connections to those names \
-                 fail. Have it issued with them, or restart the node if they are no longer used.",
+                 fail.",
                 self.certificate.display(),
                 self.names.lost.join(", ")
             );
-            Concern::new(Severity::Warning, "certificate_names_lost", message, count, 0)
+            let advice = "Have it issued with them, or restart the node if they are no longer \
+                used.";
+            Concern::new(Severity::Warning, "certificate_names_lost", finding, count, 0)
+                .advise(advice)
         })
     }
 
@@ -176,11 +179,11 @@ impl Tls {
             (Severity::Warning, "expires")
         };
         let (label, path, end) = (&link.label, self.certificate.display(), Time(end));
-        let message = format!(
-            "The {label} in {path} {verb} at {end}. Replace the file: the node reloads it."
-        );
-        (value < threshold)
-            .then(|| Concern::new(severity, "certificate_expires", message, value, threshold))
+        let finding = format!("The {label} in {path} {verb} at {end}.");
+        let advice = "Replace the file: the node reloads it.";
+        (value < threshold).then(|| {
+            Concern::new(severity, "certificate_expires", finding, value, threshold).advise(advice)
+        })
     }
 }
 

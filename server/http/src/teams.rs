@@ -279,13 +279,16 @@ impl Teams {
     pub(crate) fn concern(&self) -> Option<Concern<'static>> {
         let (over, ago) = self.node.last_over_quota().filter(|(_, ago)| *ago < RECENT)?;
         let OverQuota { principal, bound, reserve } = over;
-        let message = format!(
+        let finding = format!(
             "The team of `{principal}` (all callers with the same scope) had a request refused {} \
-             s ago, because it had used its quota of {bound}. Look for a leak in its clients, \
-             raise the limit, or change `--team-reserve-percent`.",
+             s ago, because it had used its quota of {bound}.",
             ago.as_secs()
         );
-        Some(Concern::new(Severity::Warning, "team_quota", message, reserve, reserve))
+        let advice = "Look for a leak in its clients, raise the limit, or change \
+            `--team-reserve-percent`.";
+        Some(
+            Concern::new(Severity::Warning, "team_quota", finding, reserve, reserve).advise(advice),
+        )
     }
 }
 

@@ -40,7 +40,7 @@ pub(super) async fn peer_port_exposed(Settings { node: config, http, .. }: &Sett
             return;
         }
         if requires_auth(node) && !std::mem::replace(&mut has_warned, true) {
-            tracing::warn!("{}", AccessSettings::OVERRIDDEN);
+            tracing::warn!("{}. {}", AccessSettings::OVERRIDDEN, AccessSettings::OVERRIDDEN_ADVICE);
         }
         // Keep checking, because both the cluster's state and the key file can change at any time.
         tokio::time::sleep(Duration::from_secs(1)).await;

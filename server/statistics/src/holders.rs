@@ -112,19 +112,24 @@ fn concern(slow: &[SlowHolders]) -> Concern<'static> {
     let domain = &slow[0].domain;
     let kinds = Vec::from_iter(slow.iter().filter_map(limited_kind).take(KINDS_MAX));
     let limits = Vec::from_iter(kinds.iter().copied().map(describe_limit));
-    let message = if limits.is_empty() {
-        format!(
-            "The holders in the domain `{domain}` were quick, and now take over a second. If these \
-             are long jobs, all is well. Otherwise look at the database or service behind these \
-             locks. The manual's page \"When your database is slow\" says how to protect it."
-        )
+    let warning = |finding: String| Concern::new(Severity::Warning, "holders_slow", finding, 1, 0);
+    let plain = if limits.is_empty() {
+        let finding =
+            format!("The holders in the domain `{domain}` were quick, and now take over a second.");
+        let advice = "If these are long jobs, all is well. Otherwise look at the database or \
+            service behind these locks. The manual's page \"When your database is slow\" says how \
+            to protect it.";
+        warning(finding).advise(advice)
     } else {
-        format!(
-            "Holders in the domain `{domain}` outlast their hold target, so look at the database \
-             or service behind these locks. {}.",
+        let mut limited =
+            warning(format!("Holders in the domain `{domain}` outlast their hold target"));
+        let advice = format!(
+            ", so look at the database or service behind these locks. {}.",
             limits.join(". ")
-        )
+        );
+        limited.message.to_mut().push_str(&advice);
+        limited
     };
     let about = About { domain: Some(domain.clone()), ..About::default() };
-    Concern { about, kinds, ..Concern::new(Severity::Warning, "holders_slow", message, 1, 0) }
+    Concern { about, kinds, ..plain }
 }

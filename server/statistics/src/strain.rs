@@ -50,13 +50,14 @@ impl Strain<'_> {
         let syncs = self.syncs.count();
         let slow = self.syncs.count_above(SLOW_SYNC);
         let threshold = Some(SLOW_SYNCS_MIN.max(syncs / 100 + 1)).filter(|min| slow >= *min)?;
-        let message = format!(
+        let finding = format!(
             "{slow} of this node's {syncs} syncs in the last 5 minutes took over {} ms to flush \
-             the Raft log to disk. Every write waits until a quorum has it on disk: look for \
-             other load on this node's disk.",
+             the Raft log to disk.",
             SLOW_SYNC.as_millis()
         );
-        Some(Concern::new(Severity::Warning, "fsync_slow", message, slow, threshold))
+        let advice = "Every write waits until a quorum has it on disk: look for other load on this \
+            node's disk.";
+        Some(Concern::new(Severity::Warning, "fsync_slow", finding, slow, threshold).advise(advice))
     }
 
     fn expiries(&self) -> Option<Concern<'static>> {
@@ -66,15 +67,17 @@ impl Strain<'_> {
         let example = self.typical_expiry()?;
         let resource = example.resource()?.to_string();
         let client = example.client()?.to_string();
-        let message = format!(
+        let finding = format!(
             "Of the {ended} grants that ended under one leader in the last 5 minutes, {expired} \
              expired. Recently the client `{client}` lost the most grants, such as the lock \
-             `{resource}`. A holder that neither renews nor releases has crashed, or keeps working \
-             without its lock."
+             `{resource}`."
         );
+        let advice = "A holder that neither renews nor releases has crashed, or keeps working \
+            without its lock.";
         let about = About { resource: Some(resource), client_id: Some(client), ..About::default() };
         Some(
-            Concern::new(Severity::Warning, "expiries", message, expired, threshold)
+            Concern::new(Severity::Warning, "expiries", finding, expired, threshold)
+                .advise(advice)
                 .about(about)
                 .see("leasehold grants --how expired"),
         )

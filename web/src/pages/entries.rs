@@ -272,10 +272,7 @@ impl EntryText for JournalEntry {
             JournalKind::Leader => format!("Node {node} became the leader"),
             JournalKind::Binding | JournalKind::Member | JournalKind::Action => action(self),
             JournalKind::Concern => {
-                // Only the first sentence is shown. The others are advice, which applied only while
-                // the concern lasted.
-                let first = self.detail.as_deref().and_then(|words| words.split(". ").next());
-                first.unwrap_or(reason).trim_end_matches('.').to_owned()
+                self.detail.as_deref().unwrap_or(reason).trim_end_matches('.').to_owned()
             }
             JournalKind::StaleHolder => {
                 format!("{} {} after its grant had ended", stale_use(reason), took(self.late_ms))

@@ -529,6 +529,14 @@ fn a_concern_with_changing_figures_has_its_latest_words_as_its_headline() {
 }
 
 #[test]
+fn a_full_stop_in_a_name_does_not_cut_a_concern_short() {
+    let detail = "`c` has waited for `St. Ives` for 20 minutes.";
+    let fields = json!({"reason": "old_waiter", "detail": detail});
+    let line = incident_lines(&journal_of(vec![entry(JournalKind::Concern, 10, &fields)])).concat();
+    assert!(line.contains("St. Ives") && line.contains("for 20 minutes"), "{line}");
+}
+
+#[test]
 fn a_long_silence_takes_in_no_later_step() {
     let silent = json!({"reason": "members_unreachable", "node": 5, "until": Time(59_000)});
     let crash = entry(JournalKind::Crash, 40, &json!({"node": 1}));

@@ -67,12 +67,15 @@ impl Policies {
     pub fn previous_dropped(&self, binding: &str) -> Option<Concern<'static>> {
         let snapshot = self.snapshot();
         let link = snapshot.links.iter().find(|it| *it.name == *binding && it.needs_previous())?;
-        let message = format!(
+        let finding = format!(
             "The binding {binding} reads `previous` for more locks than its share of the history's \
              reserve holds. This node has dropped the last grant of those that were idle longest, \
-             so the policy takes them for never held. Narrow the binding's pattern, or keep more \
-             history."
+             so the policy takes them for never held."
         );
-        Some(about(link, Concern::new(Severity::Warning, "previous_dropped", message, 1, 0)))
+        let advice = "Narrow the binding's pattern, or keep more history.";
+        Some(about(
+            link,
+            Concern::new(Severity::Warning, "previous_dropped", finding, 1, 0).advise(advice),
+        ))
     }
 }

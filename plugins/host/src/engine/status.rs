@@ -273,8 +273,9 @@ impl Policies {
                     "the binding is in shadow mode, so no request is affected".to_owned(),
                 )
             };
-            let message = format!("{what}; {effect}; {advice}");
-            Some(about(link, Concern::new(severity, code, message, 1, 0)))
+            let mut concern = Concern::new(severity, code, format!("{what}; {effect}"), 1, 0);
+            concern.message.to_mut().push_str(&format!("; {advice}"));
+            Some(about(link, concern))
         });
         let unreadable = snapshot.catalog.readable().err();
         let unreadable = unreadable

@@ -25,41 +25,41 @@ fn commit_stalled(network: &NetworkStatus) -> Option<Concern<'static>> {
             }
         };
         let seconds = stalled_ms / 1_000;
-        let message = format!(
+        let finding = format!(
             "The leader has committed nothing for {seconds} seconds, so nothing is granted or \
-             released. {advice}"
+             released."
         );
-        Concern::new(Severity::Critical, "commit_stalled", message, stalled_ms, max)
+        Concern::new(Severity::Critical, "commit_stalled", finding, stalled_ms, max).advise(advice)
     })
 }
 
 fn leader_unreachable(network: &NetworkStatus) -> Option<Concern<'static>> {
     let leader = network.uncallable_leader?;
-    let message = format!(
+    let finding = format!(
         "This node gets the heartbeats of the leader, node {leader}, but cannot connect to it, so \
-         requests that it forwards may fail. Check the firewall in front of the leader's peer port."
+         requests that it forwards may fail."
     );
-    Some(Concern::new(Severity::Critical, "leader_unreachable", message, leader, 0))
+    let advice = "Check the firewall in front of the leader's peer port.";
+    Some(Concern::new(Severity::Critical, "leader_unreachable", finding, leader, 0).advise(advice))
 }
 
 fn dns_failing(network: &NetworkStatus) -> Option<Concern<'static>> {
     let error = network.dns_fault.as_ref()?;
-    let message = format!(
-        "DNS fails or is slow for a member's name: {error}. The node goes on with the last \
-         address that worked."
-    );
-    Some(Concern::new(Severity::Warning, "dns_failing", message, 1, 0))
+    let finding = format!("DNS fails or is slow for a member's name: {error}.");
+    let advice = "The node goes on with the last address that worked.";
+    Some(Concern::new(Severity::Warning, "dns_failing", finding, 1, 0).advise(advice))
 }
 
 fn round_trip_long(network: &NetworkStatus) -> Option<Concern<'static>> {
     let ms = network.round_trip_us? / 1_000;
     let max = network.round_trip_max_us / 1_000;
     (ms > max).then(|| {
-        let message = format!(
+        let finding = format!(
             "A round trip to a quorum takes {ms} ms, but this node's Raft timeouts are meant for \
-             at most {max} ms. Give all nodes `--raft-profile wan`; if they have it, move them \
-             closer together."
+             at most {max} ms."
         );
-        Concern::new(Severity::Warning, "round_trip_long", message, ms, max)
+        let advice = "Give all nodes `--raft-profile wan`; if they have it, move them closer \
+            together.";
+        Concern::new(Severity::Warning, "round_trip_long", finding, ms, max).advise(advice)
     })
 }

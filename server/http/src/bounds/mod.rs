@@ -311,14 +311,12 @@ impl Refusals {
 
     fn concern(&self, code: &'static str, what: &str, advice: &str) -> Option<Concern<'static>> {
         let ago = (*self.last.lock())?.elapsed();
-        let message = || {
-            format!(
-                "This node refused {what} because a limit was reached, most recently {} s ago. \
-                 {advice}",
+        (ago < RECENT).then(|| {
+            let finding = format!(
+                "This node refused {what} because a limit was reached, most recently {} s ago.",
                 ago.as_secs()
-            )
-        };
-        (ago < RECENT)
-            .then(|| Concern::new(Severity::Warning, code, message(), self.total.get(), 0))
+            );
+            Concern::new(Severity::Warning, code, finding, self.total.get(), 0).advise(advice)
+        })
     }
 }

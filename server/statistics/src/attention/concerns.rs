@@ -143,39 +143,40 @@ fn no_leader(seen: &Seen<'_>) -> Option<Concern<'static>> {
         let advice = seen
             .move_advice
             .unwrap_or("Check that a majority of the nodes run and reach each other");
-        let message =
-            format!("There is no leader: nothing is granted, renewed or released. {advice}.");
-        Concern::new(Severity::Critical, "no_leader", message, 0, 1)
+        let finding = "There is no leader: nothing is granted, renewed or released.";
+        Concern::new(Severity::Critical, "no_leader", finding, 0, 1).advise(&format!("{advice}."))
     })
 }
 
 fn storage_full(seen: &Seen<'_>) -> Option<Concern<'static>> {
     seen.storage_full.then(|| {
-        let message = "The disk of this node is full, or too few voters have disk space. Acquires \
-            are refused while the leader or a majority of the voters lacks space, but releases \
-            still work. Free some space.";
-        Concern::new(Severity::Critical, "storage_full", message, 1, 0).see(STATUS)
+        let finding = "The disk of this node is full, or too few voters have disk space.";
+        let advice = "Acquires are refused while the leader or a majority of the voters lacks \
+            space, but releases still work. Free some space.";
+        Concern::new(Severity::Critical, "storage_full", finding, 1, 0).advise(advice).see(STATUS)
     })
 }
 
 fn storage_low(seen: &Seen<'_>) -> Option<Concern<'static>> {
     seen.reserve_incomplete.then(|| {
-        let message = "The disk of this node is too full to set aside the space that is reserved \
-            for releasing locks, so releases may fail if it fills up. Free three times as much \
-            space as `--reserve-bytes`.";
-        Concern::new(Severity::Warning, "storage_low", message, 1, 0)
+        let finding = "The disk of this node is too full to set aside the space that is reserved \
+            for releasing locks, so releases may fail if it fills up.";
+        let advice = "Free three times as much space as `--reserve-bytes`.";
+        Concern::new(Severity::Warning, "storage_low", finding, 1, 0).advise(advice)
     })
 }
 
 fn grants_paused(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (seen.pause_ms > 0).then(|| {
-        let message = format!(
-            "The service was restored from a backup, or may have lost the end of its Raft log. It \
-             grants nothing for {} at most, until all earlier leases must have expired. If all \
-             holders have stopped, an admin can end the grant pause early.",
-            roughly(seen.pause_ms)
+        let pause = roughly(seen.pause_ms);
+        let finding = "The service was restored from a backup, or may have lost the end of its \
+            Raft log.";
+        let advice = format!(
+            "It grants nothing for {pause} at most, until all earlier leases must have expired. If \
+             all holders have stopped, an admin can end the grant pause early."
         );
-        Concern::new(Severity::Warning, "on_hold", message, seen.pause_ms, 0)
+        Concern::new(Severity::Warning, "on_hold", finding, seen.pause_ms, 0)
+            .advise(&advice)
             .see("leasehold cluster lift-hold --reason TEXT")
     })
 }
@@ -183,13 +184,15 @@ fn grants_paused(seen: &Seen<'_>) -> Option<Concern<'static>> {
 fn tokens_behind(seen: &Seen<'_>) -> Option<Concern<'static>> {
     let Seen { last_token, outside_token, .. } = *seen;
     (outside_token > last_token).then(|| {
-        let message = format!(
-            "This cluster's last fencing token is {last_token}, but storage, a fence check or \
-             this node's token floor reports the higher token {outside_token}. Storage that has \
-             seen such a token from an earlier installation refuses lower tokens: restart every \
-             node with `--token-floor auto --fence-url URL` or `--token-floor N`."
+        let finding = format!(
+            "This cluster's last fencing token is {last_token}, but storage, a fence check or this \
+             node's token floor reports the higher token {outside_token}."
         );
-        Concern::new(Severity::Warning, "tokens_behind", message, last_token, outside_token)
+        let advice = "Storage that has seen such a token from an earlier installation refuses \
+            lower tokens: restart every node with `--token-floor auto --fence-url URL` or \
+            `--token-floor N`.";
+        Concern::new(Severity::Warning, "tokens_behind", finding, last_token, outside_token)
+            .advise(advice)
     })
 }
 
@@ -207,21 +210,25 @@ fn unreachable(seen: &Seen<'_>) -> Option<Concern<'static>> {
 }
 
 fn unhealthy(seen: &Seen<'_>) -> Option<Concern<'static>> {
-    let each =
-        seen.unhealthy.iter().map(|(id, why)| format!("Node {id} is reachable, but {why}. "));
-    let message = each.collect::<String>() + "Such a voter cannot help to form a quorum.";
+    let each = seen.unhealthy.iter().map(|(id, why)| format!("Node {id} is reachable, but {why}."));
+    let finding = Vec::from_iter(each).join(" ");
+    let advice = "Such a voter cannot help to form a quorum.";
     let count = seen.unhealthy.len() as u64;
-    (count > 0)
-        .then(|| Concern::new(Severity::Warning, "members_unfit", message, count, 0).see(STATUS))
+    (count > 0).then(|| {
+        Concern::new(Severity::Warning, "members_unfit", finding, count, 0)
+            .advise(advice)
+            .see(STATUS)
+    })
 }
 
 pub(crate) fn learners_waiting(ids: &[u64]) -> Concern<'static> {
-    let message = format!(
-        "The learners {ids:?} have not been promoted, and do not count towards a quorum. Run \
-         `leasehold cluster replace` if they take the place of lost nodes, or else `leasehold \
-         cluster promote ID` for each."
-    );
-    Concern::new(Severity::Warning, "learners_waiting", message, ids.len() as u64, 0).see(STATUS)
+    let finding =
+        format!("The learners {ids:?} have not been promoted, and do not count towards a quorum.");
+    let advice = "Run `leasehold cluster replace` if they take the place of lost nodes, or else \
+        `leasehold cluster promote ID` for each.";
+    Concern::new(Severity::Warning, "learners_waiting", finding, ids.len() as u64, 0)
+        .advise(advice)
+        .see(STATUS)
 }
 
 /// The concern that this node is in contact with another cluster, or else that it is a cluster of
@@ -232,22 +239,33 @@ pub(crate) fn surroundings(found: &Surroundings) -> Option<Concern<'static>> {
             true => " After a cold start, this cluster may give way to that one and exit.",
             false => "",
         };
-        let message = format!(
+        let finding = format!(
             "The node at \"{address}\" belongs to another cluster, and one of the two lists the \
-             other's address. If both serve the same clients, they grant the same locks.{threat} \
-             Stop one of them, or remove the address from `--peers` or `--join`. {WHICH_IS_REAL}."
+             other's address."
         );
-        return Some(Concern::new(Severity::Critical, "other_cluster", message, 1, 0).see(STATUS));
+        let advice = format!(
+            "If both serve the same clients, they grant the same locks.{threat} Stop one of them, \
+             or remove the address from `--peers` or `--join`. {WHICH_IS_REAL}."
+        );
+        return Some(
+            Concern::new(Severity::Critical, "other_cluster", finding, 1, 0)
+                .advise(&advice)
+                .see(STATUS),
+        );
     }
     let count = found.listed.len() as u64;
     (count > 0).then(|| {
-        let message = format!(
-            "This node is a cluster of one, although `--peers` or `--join` lists {}. Promote \
-             those nodes once they have joined with empty data directories, or remove their \
-             addresses. {WHICH_IS_REAL}.",
+        let finding = format!(
+            "This node is a cluster of one, although `--peers` or `--join` lists {}.",
             found.listed.join(", ")
         );
-        Concern::new(Severity::Warning, "cluster_of_one", message, count, 0).see(STATUS)
+        let advice = format!(
+            "Promote those nodes once they have joined with empty data directories, or remove \
+             their addresses. {WHICH_IS_REAL}."
+        );
+        Concern::new(Severity::Warning, "cluster_of_one", finding, count, 0)
+            .advise(&advice)
+            .see(STATUS)
     })
 }
 
@@ -257,46 +275,51 @@ pub(super) fn history_truncated(retention: &Retention) -> Option<Concern<'static
     }
     let max_bytes = retention.max_bytes?;
     let since = Time(retention.complete_since_ms?);
-    let message = format!(
-        "This node's grant history has reached its size limit of {max_bytes} bytes, so grants \
-         that ended before {since} were dropped early. Locks and the audit log are not affected. \
-         Enlarge the volume, raise `--history-max-bytes`, or lower the retention."
+    let finding = format!(
+        "This node's grant history has reached its size limit of {max_bytes} bytes, so grants that \
+         ended before {since} were dropped early."
     );
-    let concern = Concern::new(Severity::Warning, "history_truncated", message, 1, 0);
+    let advice = "Locks and the audit log are not affected. Enlarge the volume, raise \
+        `--history-max-bytes`, or lower the retention.";
+    let concern =
+        Concern::new(Severity::Warning, "history_truncated", finding, 1, 0).advise(advice);
     Some(concern.see("leasehold retention show"))
 }
 
 fn duplicate_node((id, address): &(u64, String)) -> Concern<'static> {
-    let message = format!(
+    let finding = format!(
         "Two processes run as node {id}: somebody started a copy of its data directory. The later \
-         one, with the peer address \"{address}\", was turned away. Stop every copy: copies \
-         that reach each other grant the same locks and tokens as this cluster."
+         one, with the peer address \"{address}\", was turned away."
     );
-    Concern::new(Severity::Critical, "duplicate_node", message, *id, 0)
+    let advice = "Stop every copy: copies that reach each other grant the same locks and tokens as \
+        this cluster.";
+    Concern::new(Severity::Critical, "duplicate_node", finding, *id, 0).advise(advice)
 }
 
 fn panicked(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (seen.panics > 0).then(|| {
-        let message = "A request failed with 500 because of a bug in Leasehold. The log has the \
-             details; please report it.";
-        Concern::new(Severity::Warning, "handler_panicked", message, seen.panics, 0)
+        let finding = "A request failed with 500 because of a bug in Leasehold.";
+        let advice = "The log has the details; please report it.";
+        Concern::new(Severity::Warning, "handler_panicked", finding, seen.panics, 0).advise(advice)
     })
 }
 
 fn old_waiter(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (seen.oldest_waiter_ms > OLD_WAITER_MS).then(|| {
         let (resource, client) = seen.oldest_waiter;
-        let message = format!(
-            "`{client}` has waited for `{resource}` for {}. If that is normal, as for a standby \
-             worker, run `leasehold domains set DOMAIN --long-waits`.",
+        let finding = format!(
+            "`{client}` has waited for `{resource}` for {}.",
             roughly(seen.oldest_waiter_ms)
         );
+        let advice = "If that is normal, as for a standby worker, run `leasehold domains set \
+            DOMAIN --long-waits`.";
         let about = About {
             resource: Some(resource.into()),
             client_id: Some(client.into()),
             ..About::default()
         };
-        Concern::new(Severity::Warning, "old_waiter", message, seen.oldest_waiter_ms, OLD_WAITER_MS)
+        Concern::new(Severity::Warning, "old_waiter", finding, seen.oldest_waiter_ms, OLD_WAITER_MS)
+            .advise(advice)
             .about(about)
             .see("leasehold locks --state contended --sort waiting")
     })
@@ -325,18 +348,20 @@ fn near(usage: &Usage) -> Option<Concern<'static>> {
     } else {
         (Severity::Warning, "is nearly reached: at the limit, requests are refused")
     };
-    let Usage { name, used, max } = usage;
-    let message = match *name {
-        "memory_max_bytes" => format!(
-            "The limit {name} {state}. This node needs {} MiB, and its memory limit less a margin \
-             is {} MiB. Look for a flood of locks, waiters or client ids with `leasehold stats`, \
-             or give every member more memory.",
-            used >> 20,
-            max >> 20
-        ),
-        _ => format!("The limit {name} {state} ({used} of {max} in use)."),
-    };
-    Some(Concern::new(severity, name, message, *used, *max))
+    let Usage { name, used, max } = *usage;
+    let concern = |finding: String| Concern::new(severity, name, finding, used, max);
+    if name != "memory_max_bytes" {
+        return Some(concern(format!("The limit {name} {state} ({used} of {max} in use).")));
+    }
+    let finding = format!(
+        "The limit {name} {state}. This node needs {} MiB, and its memory limit less a margin is \
+         {} MiB.",
+        used >> 20,
+        max >> 20
+    );
+    let advice = "Look for a flood of locks, waiters or client ids with `leasehold stats`, or give \
+        every member more memory.";
+    Some(concern(finding).advise(advice))
 }
 
 #[cfg(test)]
@@ -398,6 +423,24 @@ mod tests {
                 (Severity::Warning, "on_hold".to_owned()),
                 (Severity::Warning, "tokens_behind".to_owned()),
             ]
+        );
+    }
+
+    #[test]
+    fn the_journal_records_the_whole_finding_and_no_advice() {
+        let seen = Seen { oldest_waiter_ms: 1_200_000, oldest_waiter: ("St. Ives", "c"), ..WELL };
+        let waiter = old_waiter(&seen).expect("the waiter is old");
+        let finding = "`c` has waited for `St. Ives` for 20 minutes.";
+        let advice = "If that is normal, as for a standby worker, run `leasehold domains set \
+            DOMAIN --long-waits`.";
+        assert_eq!(waiter.message, format!("{finding} {advice}"));
+        assert_eq!(crate::attention::entry(&waiter, 0).detail, finding);
+
+        let mut full = storage_full(&Seen { storage_full: true, ..WELL }).expect("it is full");
+        full.about.node = Some(2);
+        assert_eq!(
+            crate::attention::entry(&full, 0).detail,
+            "The disk of node 2 is full, or too few voters have disk space."
         );
     }
 

@@ -32,14 +32,14 @@ fn overdue(job: &Job, now_ms: u64) -> Option<Concern<'static>> {
     let alert = job.alert?;
     let late_ms = now_ms.saturating_sub(alert.overdue_at_ms);
     let last = job.runs.last().map_or_else(|| "It has no run".to_owned(), |it| story(it, now_ms));
-    let message = format!(
-        "The job `{}` has been overdue for {}. {last}. If the job was removed on purpose, run \
-         `leasehold jobs forget NAME`.",
-        job.resource,
-        roughly(late_ms)
-    );
+    let finding =
+        format!("The job `{}` has been overdue for {}. {last}.", job.resource, roughly(late_ms));
+    let advice = "If the job was removed on purpose, run `leasehold jobs forget NAME`.";
     let waited_ms = alert.after_ms.saturating_add(late_ms);
-    Some(Concern::new(Severity::Critical, "job_overdue", message, waited_ms, alert.after_ms))
+    Some(
+        Concern::new(Severity::Critical, "job_overdue", finding, waited_ms, alert.after_ms)
+            .advise(advice),
+    )
 }
 
 fn failed(job: &Job, now_ms: u64) -> Option<Concern<'static>> {

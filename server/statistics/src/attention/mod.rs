@@ -180,7 +180,8 @@ impl Statistics {
     }
 }
 
-/// The journal entry for a concern that is present at `now_ms`.
+/// The journal entry for a concern that is present at `now_ms`. It has no advice, because that no
+/// longer applies when the entry is read.
 ///
 /// Only the concerns that a team may see for its own locks get names, and only those that stay the
 /// same while the concern lasts. Only the concerns about a single node get that node's id.
@@ -204,8 +205,8 @@ fn entry(concern: &api::Concern<'static>, now_ms: u64) -> Entry {
     };
     let detail = match about.node {
         Some(node) if concern.code == NO_LEADER => format!("Node {node} had no leader."),
-        _ if is_of_cluster => concern.message.to_string(),
-        _ => concern.message_naming_node(),
+        _ if is_of_cluster => concern.finding.to_string(),
+        _ => concern.finding_naming_node(),
     };
     Entry { detail, ..Entry::new(event, names, now_ms) }
 }

@@ -95,8 +95,7 @@ pub(crate) fn shorten(mut concerns: Vec<Concern<'static>>) -> Vec<Concern<'stati
     let total = concerns.len();
     concerns.truncate(LISTED_MAX);
     if let Some(last) = concerns.last_mut().filter(|_| total > LISTED_MAX) {
-        // The note gives no total, because that would count other teams' concerns, and the journal
-        // shows this text to the lock's team.
+        // The note gives no total, because that could count other teams' concerns.
         let note = format!(" Only {LISTED_MAX} such concerns are listed.");
         last.message.to_mut().push_str(&note);
     }
@@ -125,7 +124,7 @@ fn sentence(streak: &Streak, things: &str, fate: &str) -> String {
     format!("The last {things} {whose} {fate}. {latest}{}.", binding.unwrap_or_default())
 }
 
-fn warning(code: &'static str, message: String, streak: &Streak) -> Concern<'static> {
+fn warning(code: &'static str, finding: String, streak: &Streak) -> Concern<'static> {
     let about = About {
         resource: Some(streak.resource.to_string()),
         client_id: Some(streak.client.to_string()),
@@ -135,14 +134,14 @@ fn warning(code: &'static str, message: String, streak: &Streak) -> Concern<'sta
         ..About::default()
     };
     let command = streak.binding.as_ref().map(|name| format!("leasehold policy show {name}"));
-    let plain = Concern::new(Severity::Warning, code, message, streak.count, STREAK_MIN);
+    let plain = Concern::new(Severity::Warning, code, finding, streak.count, STREAK_MIN);
     Concern { about, command, ..plain }
 }
 
 fn grants_lost(streak: &Streak) -> Concern<'static> {
-    let message = sentence(streak, &format!("{} grants", streak.count), "all expired")
-        + " The holder crashes, or works longer than its TTL without renewing.";
-    warning("grants_lost", message, streak).see("leasehold grants --how expired")
+    let finding = sentence(streak, &format!("{} grants", streak.count), "all expired");
+    let advice = "The holder crashes, or works longer than its TTL without renewing.";
+    warning("grants_lost", finding, streak).advise(advice).see("leasehold grants --how expired")
 }
 
 fn always_denied(streak: &Streak) -> Concern<'static> {
@@ -167,16 +166,17 @@ fn holder_stuck(streak: &Streak, grant: &OldestGrant) -> Option<Concern<'static>
     if grant.is_long_by_design || grant.held_ms < STUCK_MS {
         return None;
     }
-    let message = format!(
+    let finding = format!(
         "`{}` has held `{}` for {} minutes, and {} requests for it were refused, the latest from \
-         `{}`. If that is normal, run `leasehold domains set DOMAIN --long-waits`.",
+         `{}`.",
         grant.client,
         streak.resource,
         grant.held_ms / MINUTE_MS,
         streak.count,
         streak.client
     );
-    let mut concern = warning("holder_stuck", message, streak);
+    let advice = "If that is normal, run `leasehold domains set DOMAIN --long-waits`.";
+    let mut concern = warning("holder_stuck", finding, streak).advise(advice);
     concern.about.client_id = Some(grant.client.to_string());
     concern.about.is_client_an_example = false;
     Some(concern.see("leasehold locks --sort oldest"))

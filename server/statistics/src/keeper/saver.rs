@@ -139,10 +139,9 @@ impl Saver {
     /// The warning for the operator, if the last save has failed.
     pub(crate) fn concern(&self) -> Option<Concern<'static>> {
         let fault = self.fault.lock().clone()?;
-        let message = format!(
-            "This node does not save the dashboard's figures and events ({fault}). It keeps the \
-             newest in memory, and keeps trying. Locks are not affected."
-        );
-        Some(Concern::new(Severity::Warning, "journal_unsaved", message, 1, 0))
+        let finding =
+            format!("This node does not save the dashboard's figures and events ({fault}).");
+        let advice = "It keeps the newest in memory, and keeps trying. Locks are not affected.";
+        Some(Concern::new(Severity::Warning, "journal_unsaved", finding, 1, 0).advise(advice))
     }
 }

@@ -265,8 +265,8 @@ pub struct JournalEntry {
     /// `disconnected`, `lease_ended`), or an action as in `/v1/audit`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The message of the policy, the error, the concern or the operator, if any. For an outage,
-    /// `nodes` in words.
+    /// The message of the policy, the error or the operator, if any. For a concern, what was found,
+    /// without the advice. For an outage, `nodes` in words.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
     /// The id of the node, if the event concerns one.

@@ -78,6 +78,9 @@ pub struct Concern<'a> {
     pub code: Cow<'a, str>,
     /// A human-readable description of the concern and its remedy.
     pub message: Cow<'a, str>,
+    /// The start of `message` that says what was found, without the advice. It is not sent.
+    #[serde(skip)]
+    pub finding: Cow<'a, str>,
     /// The measured value that raised the concern. Its unit depends on `code`.
     pub value: u64,
     /// The threshold that `value` is compared with.
@@ -133,17 +136,33 @@ impl WaitClass {
 }
 
 impl<'a> Concern<'a> {
-    /// A concern without `about` and `command`.
+    /// A concern whose message is only its finding, without `about` and `command`.
     pub fn new(
         severity: Severity,
         code: &'a str,
-        message: impl Into<Cow<'a, str>>,
+        finding: impl Into<Cow<'a, str>>,
         value: u64,
         threshold: u64,
     ) -> Self {
-        let (code, message) = (code.into(), message.into());
-        let about = About::default();
-        Self { severity, code, message, value, threshold, about, command: None, kinds: Vec::new() }
+        let finding: Cow<'a, str> = finding.into();
+        Self {
+            severity,
+            code: code.into(),
+            message: finding.clone(),
+            finding,
+            value,
+            threshold,
+            about: About::default(),
+            command: None,
+            kinds: Vec::new(),
+        }
+    }
+
+    /// Appends sentences to the message that apply only while the concern lasts: what follows from
+    /// the finding, and what to do about it.
+    #[must_use]
+    pub fn advise(self, advice: &str) -> Self {
+        Self { message: format!("{} {advice}", self.message).into(), ..self }
     }
 
     /// Sets the node, lock, client, domain or binding that the concern refers to.
@@ -157,14 +176,23 @@ impl<'a> Concern<'a> {
     /// is appended that does.
     #[must_use]
     pub fn message_naming_node(&self) -> String {
-        let Some(id) = self.about.node else { return self.message.to_string() };
+        self.naming_node(&self.message)
+    }
+
+    /// Like [`Concern::message_naming_node`], for the finding alone.
+    #[must_use]
+    pub fn finding_naming_node(&self) -> String {
+        self.naming_node(&self.finding)
+    }
+
+    fn naming_node(&self, text: &str) -> String {
+        let Some(id) = self.about.node else { return text.to_owned() };
         let name = format!("node {id}");
-        let message = self.message.replace("this node", &name);
-        let message = message.replace("This node", &format!("Node {id}"));
-        if message.to_lowercase().contains(&name) {
-            return message;
+        let text = text.replace("this node", &name).replace("This node", &format!("Node {id}"));
+        if text.to_lowercase().contains(&name) {
+            return text;
         }
-        format!("{}. This was seen on {name}.", message.trim_end_matches('.'))
+        format!("{}. This was seen on {name}.", text.trim_end_matches('.'))
     }
 
     /// Sets the command that shows details or fixes the problem.

@@ -147,6 +147,7 @@ fn the_service_about_itself() {
         severity: Severity::Critical,
         code: "grants_max".into(),
         message: "nearly all grants that there may be are taken".into(),
+        finding: "".into(),
         value: 1_990_000,
         threshold: 1_900_000,
         about: leasehold_wire::About::default(),
