@@ -90,6 +90,9 @@ impl Failure {
     /// The message, in which an API field such as `ttl_ms` is replaced by the flag that the user
     /// has typed for it, such as `--ttl`.
     pub(crate) fn in_typed_words(&self) -> String {
+        if let Self::WithExcerpt(failure, excerpt) = self {
+            return format!("{}{excerpt}", failure.in_typed_words());
+        }
         let Self::Service(error) = self else { return self.detail() };
         let field = error.problem().and_then(|problem| problem.field.as_deref());
         let line: Vec<_> =

@@ -8,6 +8,9 @@ use crate::duration::human;
 
 /// Phrases in error messages, each with its flag. They are listed because the flag cannot be
 /// derived from the error's `field`: that is another field, or is not named like the flag.
+///
+/// The suite `e2e` provokes each phrase on a real node, so that a rewording fails a test. Add a new
+/// phrase to `habits.rs` there, or to `policies/rules.rs` if it comes from the policy `cel`.
 const FLAGS: [(&str, &str); 9] = [
     ("`history_ms`", "--age"),
     ("`history_max`", "--max"),

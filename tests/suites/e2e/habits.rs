@@ -42,6 +42,34 @@ fn habits_are_read_and_an_error_names_the_flag() {
     assert!(endless.contains("the limit is 1 MiB"), "{endless}");
 }
 
+/// The command finds these flags by phrases in the service's errors, and takes their numbers for
+/// milliseconds. This test fails if one of those errors is reworded.
+#[test]
+fn an_error_names_a_flag_that_is_not_named_like_its_field() {
+    let server = crate::server();
+    let run = |line: &str, code| expect_exit(&server, &Vec::from_iter(line.split(' ')), code);
+    let long_id = format!("acquire a --client-id {}", "x".repeat(257));
+    let backwards = "--from 2026-01-02T00:00:00Z --to 2026-01-01T00:00:00Z";
+    let [audit, journal] = ["audit", "journal"].map(|verb| format!("{verb} {backwards}"));
+    let bind = "policy bind b --pattern a --policy ttl-limits";
+    let conditional = format!("{bind} --if-revision 999999");
+    for (line, code, words) in [
+        ("retention set --age 1ms", 64, "--age must be from 1s to 9007199254740991ms, and is 1ms"),
+        ("retention set --age 1h", 64, "--age would fall to 1h,"),
+        ("retention set --max 5", 64, "--max would fall from 1000000 to 5,"),
+        (audit.as_str(), 64, "--to must not be before --from"),
+        (journal.as_str(), 64, "--to must not be before --from"),
+        (long_id.as_str(), 64, "--client-id must have 1 to 256 bytes"),
+        (conditional.as_str(), 1, "--if-revision names a revision"),
+    ] {
+        let said = run(line, code);
+        assert!(said.contains(words), "{line}: {said}");
+    }
+    expect_ok(&server, &Vec::from_iter(bind.split(' ')));
+    let said = run(&conditional, 1);
+    assert!(said.contains("--if-revision does not match"), "{said}");
+}
+
 #[test]
 fn a_node_ends_with_its_terminal_unless_it_was_started_to_outlive_it() {
     let starts = [

@@ -54,6 +54,12 @@ fn mistakes(server: &Server) {
             expect_exit(server, &["policy", verb, name, "--rule", "true", "--rule", MISSPELT], 64);
         assert!(said.contains("rule 2, line 1, column 9") && said.ends_with(WITH_CARET), "{said}");
     }
+    // The command finds these flags by phrases in the error, so a rewording must fail here.
+    for flag in ["--rule", "--message-expression", "--not-before", "--max-ttl"] {
+        let args = ["policy", "bind", "approval", "--rule", "true", flag, MISSPELT];
+        let said = expect_exit(server, &args, 64);
+        assert!(said.contains(&format!("refuses the settings: {flag}: ")), "{said}");
+    }
     let args = ["policy", "bind", "approval", "--rule", MISSPELT, "--output", "json"];
     let problem: Value = serde_json::from_str(&expect_exit(server, &args, 64)).expect("it is JSON");
     assert_eq!(problem["code"], "invalid_policy");
