@@ -333,3 +333,62 @@ fn a_holder_is_shown_with_its_principal() {
         assert!(files.ok(&line).contains("w (pay-lead)"), "{verb}");
     }
 }
+
+/// The value of `field` in each item of a list.
+fn each(items: &[Value], field: &str) -> Value {
+    items.iter().map(|item| item[field].clone()).collect()
+}
+
+#[test]
+fn a_team_sees_only_its_own_awaited_locks() {
+    let files = Files::new();
+    let server = files.node().start();
+    let [mut pay, _, mut on_call] = company(&server).map(|it| it.at(&server));
+    let _waiters = ["hr/1", "pay/1", "pay/2", "reports/1"].map(|name| {
+        on_call.acquire(&ask(name, "holder", HOUR_MS)).token();
+        server.enqueue(&ask(name, "waiter", HOUR_MS), 1)
+    });
+    for client in ["", "&client_id=waiter"] {
+        for order in ["", "&sort=name", "&sort=waiting", "&sort=oldest", "&search=1"] {
+            let filters = format!("&state=awaited{client}{order}");
+            let all = on_call.list("locks", 1, &filters);
+            assert!(all.iter().any(|lock| lock["resource"] == "hr/1"), "{filters}");
+            let own =
+                if order == "&search=1" { json!(["pay/1"]) } else { json!(["pay/1", "pay/2"]) };
+            assert_eq!(each(&pay.list("locks", 1, &filters), "resource"), own, "{filters}");
+
+            // Neither the cursor nor the total tells of the others.
+            let page = pay.get(&format!("/v1/locks?limit=1{filters}")).ok();
+            let shown = page.to_string();
+            assert!(!shown.contains("hr/") && !shown.contains("reports/"), "{filters}: {shown}");
+            assert!(page["total"].as_u64().is_none_or(|total| total <= 2), "{filters}: {shown}");
+        }
+    }
+}
+
+#[test]
+fn a_team_sees_only_its_own_among_the_slow_domains() {
+    let files = Files::new();
+    let server = files.node().start();
+    let [mut pay, mut reports, mut on_call] = company(&server).map(|it| it.at(&server));
+    let slow = |client: &mut Client| {
+        let states = client.get("/v1/domain-states").ok();
+        each(states["items"].as_array().expect("a list"), "domain")
+    };
+    let mut asked = 0;
+    // The holders never release, and so outlast their target.
+    let mut hold_more = |client: &mut Client, domain: &str| {
+        asked += 1;
+        let request = ask(&format!("{domain}/{asked}"), "shop", HOUR_MS);
+        client.acquire(&with(request, json!({"hold_target_ms": 800})));
+    };
+    // A domain soon stops being slow without new requests, so each round reads all three lists.
+    eventually("both domains are slow, and each team sees only its own", || {
+        hold_more(&mut pay, "pay");
+        hold_more(&mut reports, "reports");
+        let [all, of_pay, of_reports] = [&mut on_call, &mut pay, &mut reports].map(slow);
+        all == json!(["pay", "reports"])
+            && of_pay == json!(["pay"])
+            && of_reports == json!(["reports"])
+    });
+}
