@@ -52,7 +52,8 @@ pub fn outcome(outcome: &PolicyOutcome) -> String {
     let parts = join(parts.into_iter().flatten(), "; ");
     let code = outcome.code.as_ref().map(|code| format!(" ({code})")).unwrap_or_default();
     let colon = if parts.is_empty() { "" } else { ": " };
-    escape(&format!("{}{code}{colon}{parts}", outcome.verdict))
+    let verdict = if outcome.is_pause() { "pause".to_owned() } else { outcome.verdict.to_string() };
+    escape(&format!("{verdict}{code}{colon}{parts}"))
 }
 
 pub(super) fn uploaded(pushed: &PolicyUploaded) -> String {
@@ -238,7 +239,8 @@ fn earlier_activity(binding: &Binding) -> Option<String> {
 fn verdicts(revision: &BindingRevision, counts: VerdictCounts) -> String {
     let VerdictCounts { allow, adjust, deny, shed, failed } = counts;
     format!(
-        "Revision {}{}: {allow} allow, {adjust} adjust, {deny} deny, {shed} shed, {failed} failed.",
+        "Revision {}{}: {allow} allow, {adjust} adjust, {deny} deny or pause, {shed} shed, \
+         {failed} failed.",
         revision.revision,
         if revision.mode == BindingMode::Shadow { ", in shadow mode" } else { "" },
     )
@@ -390,7 +392,7 @@ pub(super) fn backtested(tested: &Backtested) -> String {
         .column("", |(name, _)| name)
         .column("ALLOW", |(_, of)| of.allow)
         .column("ADJUST", |(_, of)| of.adjust)
-        .column("DENY", |(_, of)| of.deny)
+        .column("DENY OR PAUSE", |(_, of)| of.deny)
         .column("SHED", |(_, of)| of.shed)
         .column("FAILED", |(_, of)| of.failed)
         .table();
@@ -416,10 +418,15 @@ pub(super) fn backtested(tested: &Backtested) -> String {
 /// refuse, whatever verdict they got at the time.
 pub(super) fn preview(tested: &Backtested, is_shadow: bool) -> String {
     let VerdictCounts { deny, shed, failed, .. } = tested.after;
+    let denials = match tested.after.pauses(&tested.refused) {
+        None => format!("deny or pause {deny}"),
+        Some(0) => format!("deny {deny}"),
+        Some(paused) => format!("deny {}, pause {paused}", deny - paused),
+    };
     let head = match tested.recorded {
         0 => "No recorded request matches.".to_owned(),
         _ => format!(
-            "Of {}, it would deny {deny}, shed {shed} and fail on {failed}{}.",
+            "Of {}, it would {denials}, shed {shed} and fail on {failed}{}.",
             count(tested.evaluated, "recorded request"),
             if is_shadow { ", if it were enforced" } else { "" }
         ),
@@ -451,6 +458,31 @@ fn join(parts: impl Iterator<Item = String>, between: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_back_test_calls_no_pause_a_denial() {
+        let row = |count: u64, outcome: serde_json::Value| -> RefusedRequest {
+            let row = json!({
+                "at": "2026-05-04T02:46:00.000Z", "count": count, "resource": "pay/1",
+                "client_id": "shop", "outcome": outcome,
+            });
+            serde_json::from_value(row).expect("a refused request")
+        };
+        let pause =
+            json!({"verdict": "deny", "code": "leasehold:not_yet", "retry_after_ms": 5_000});
+        let mut tested = Backtested::default();
+        (tested.recorded, tested.evaluated) = (9, 9);
+        tested.refused = vec![row(2, pause), row(1, json!({"verdict": "deny", "code": "rule_1"}))];
+        for (deny, words) in [(3, "would deny 1, pause 2, shed 0"), (9, "would deny or pause 9,")] {
+            tested.after.deny = deny;
+            let said = preview(&tested, false);
+            assert!(said.contains(words), "{said}");
+        }
+        let said = backtested(&tested);
+        for part in ["DENY OR PAUSE", "pause (leasehold:not_yet)", "deny (rule_1)"] {
+            assert!(said.contains(part), "{said}");
+        }
+    }
 
     #[test]
     fn a_pause_is_shown_with_its_whole_length() {

@@ -286,3 +286,11 @@ pub struct PolicyOutcome {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
 }
+
+impl PolicyOutcome {
+    /// Whether the policy only tells the client to come back later.
+    #[must_use]
+    pub fn is_pause(&self) -> bool {
+        self.verdict == Verdict::Deny && self.retry_after_ms.is_some()
+    }
+}

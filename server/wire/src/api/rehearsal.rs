@@ -323,6 +323,18 @@ impl VerdictCounts {
         self.deny.saturating_add(self.shed).saturating_add(self.failed)
     }
 
+    /// How many of the calls that `deny` counts were pauses. `None` if that is unknown, because
+    /// `refused` does not list all of those calls.
+    #[must_use]
+    pub fn pauses(&self, refused: &[RefusedRequest]) -> Option<u64> {
+        let sum = |is_wanted: fn(&PolicyOutcome) -> bool| -> u64 {
+            let rows = refused.iter().filter(|row| row.outcome.as_ref().is_some_and(is_wanted));
+            rows.map(|row| row.count).sum()
+        };
+        let listed = sum(|it| it.verdict == Verdict::Deny);
+        (listed == self.deny).then(|| sum(PolicyOutcome::is_pause))
+    }
+
     /// All calls.
     #[must_use]
     pub fn total(&self) -> u64 {

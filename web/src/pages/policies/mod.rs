@@ -133,33 +133,26 @@ fn is_deleted(stored: &Block<Vec<api::Policy>>, rule: &api::BindingRevision) -> 
     stored.is_ok() && own.flat_map(|policy| &policy.versions).all(|it| it.version != rule.version)
 }
 
-/// A pause is a denial that tells the client when to come back.
-fn is_pause(outcome: &api::PolicyOutcome) -> bool {
-    outcome.verdict == api::Verdict::Deny && outcome.retry_after_ms.is_some()
-}
-
 /// Whether the binding has denied every request, which suggests a wrong rule. Pauses count as
 /// denials too, although they are intended. So at least one of the recorded refusals must be
 /// something other than a pause.
 fn denies_all(did: &api::BindingActivity) -> bool {
     let mut outcomes = did.refused.iter().filter_map(|row| row.outcome.as_ref());
-    did.verdicts.deny > 0 && did.verdicts.deny == did.verdicts.total() && !outcomes.all(is_pause)
+    did.verdicts.deny > 0
+        && did.verdicts.deny == did.verdicts.total()
+        && !outcomes.all(api::PolicyOutcome::is_pause)
 }
 
-/// What a policy would do to the requests that `counts.deny` counts, as in `deny 2, pause 1`. That
-/// count includes the pauses, so they can be told apart only if `refused` lists all those requests.
+/// What a policy would do to the requests that `counts.deny` counts, as in `deny 2, pause 1`.
 fn deny_and_pause(counts: &api::VerdictCounts, refused: &[api::RefusedRequest]) -> String {
-    let sum = |is_wanted: fn(&api::PolicyOutcome) -> bool| -> u64 {
-        let rows = refused.iter().filter(|row| row.outcome.as_ref().is_some_and(is_wanted));
-        rows.map(|row| row.count).sum()
-    };
-    let (listed, paused) = (sum(|it| it.verdict == api::Verdict::Deny), sum(is_pause));
-    if listed != counts.deny {
-        format!("deny or pause {}", format::number(counts.deny))
-    } else if paused == 0 {
-        format!("deny {}", format::number(listed))
-    } else {
-        format!("deny {}, pause {}", format::number(listed - paused), format::number(paused))
+    match counts.pauses(refused) {
+        None => format!("deny or pause {}", format::number(counts.deny)),
+        Some(0) => format!("deny {}", format::number(counts.deny)),
+        Some(paused) => format!(
+            "deny {}, pause {}",
+            format::number(counts.deny - paused),
+            format::number(paused)
+        ),
     }
 }
 

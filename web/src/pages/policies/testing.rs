@@ -6,7 +6,7 @@
 
 use super::input::{self, ENDINGS, LOAD};
 use super::subject::Subject;
-use super::{case, fields, is_pause, verdicts};
+use super::{case, fields, verdicts};
 use crate::pages::prelude::*;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ const GONE: &str =
 /// one.
 fn label(outcome: &Option<api::PolicyOutcome>) -> (&'static str, &'static str) {
     match outcome.as_ref().map(|outcome| outcome.verdict) {
-        _ if outcome.as_ref().is_some_and(is_pause) => ("info", "Not yet"),
+        _ if outcome.as_ref().is_some_and(api::PolicyOutcome::is_pause) => ("info", "Not yet"),
         Some(api::Verdict::Allow) => ("ok", "Allowed"),
         Some(api::Verdict::Adjust) => ("info", "Adjusted"),
         Some(api::Verdict::Deny) => ("bad", "Denied"),
