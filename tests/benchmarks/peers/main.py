@@ -45,7 +45,7 @@ class Contender:
             raise RoundFailed(f"{self.name} at the load {load.name}: {failure}") from None
 
 
-class Field:
+class Lineup:
     """Makes the contenders. Each server starts once, and serves all languages."""
 
     def __init__(self, options: argparse.Namespace, servers: Servers) -> None:
@@ -97,6 +97,7 @@ class Field:
 def measure(
     contenders: list[Contender], load: Load, options: argparse.Namespace
 ) -> dict[str, list[Figures]]:
+    # The first round of a load opens connections and runs new code, so it does not count.
     for contender in contenders:
         contender.play(load, ROUND_MIN_S)
     results: dict[str, list[Figures]] = {contender.name: [] for contender in contenders}
@@ -172,9 +173,9 @@ def main() -> int:
     with contextlib.ExitStack() as exits:
         # /tmp may be in memory, where a sync costs nothing.
         home = Path(exits.enter_context(tempfile.TemporaryDirectory(dir=BUILDS)))
-        field = Field(options, Servers(home, exits))
+        lineup = Lineup(options, Servers(home, exits))
         # All builds come first, so that no compiler disturbs a round.
-        contenders = {language: field.contenders(language) for language in options.only}
+        contenders = {language: lineup.contenders(language) for language in options.only}
         print(f"- rounds: {options.rounds} of {options.seconds:g} s\n")
         print_row(COLUMNS)
         print_row(["---"] * len(COLUMNS))

@@ -71,8 +71,12 @@ def make_parser() -> argparse.ArgumentParser:
     add = parser.add_argument_group("what to measure; repeat an option for several").add_argument
     add("--only", action="append", choices=LANGUAGES, help="a language")
     add("--load", action="append", choices=[load.name for load in LOADS])
-    add("--rival", action="append", choices=[*RIVALS, "none"], help="default: all, or with "
-        "--server or the side `before`, none")  # fmt: skip
+    add(
+        "--rival",
+        action="append",
+        choices=[*RIVALS, "none"],
+        help="default: all, but none with --server or the side `before`",
+    )
     add("--at-least", action="append", type=threshold, default=[], metavar="[RIVAL[@LOAD]=]RATIO")
 
     add = parser.add_argument_group("how to measure").add_argument
@@ -122,7 +126,10 @@ def check_choice(parser: argparse.ArgumentParser, options: argparse.Namespace) -
         parser.error(f"--rounds must be at least 1, and is {options.rounds}")
     if not ROUND_MIN_S <= options.seconds <= 600:
         parser.error(f"--seconds must be from {ROUND_MIN_S} to 600, and is {options.seconds}")
-    if options.server and (options.has_before or options.node_args or options.node_prefix):
+    if (options.warm_up or 0) < 0:
+        parser.error(f"--warm-up must be at least 0, and is {options.warm_up}")
+    has_node_options = options.node_args or options.node_prefix or options.nodes > 1
+    if options.server and (has_node_options or options.has_before):
         parser.error("--server takes neither options for a node nor the side `before`")
     if not options.only:
         parser.error("Java has no fleet, so there is nothing to measure")

@@ -17,6 +17,7 @@ import contextlib
 import itertools
 import math
 import os
+import shlex
 import subprocess
 import sys
 import threading
@@ -119,6 +120,7 @@ class Program:
     """A running program. It prints `ready` once it has made its client."""
 
     def __init__(self, command: list[str]) -> None:
+        self.command = shlex.join(command)
         pipe = subprocess.PIPE
         self.process = subprocess.Popen(command, env=ENVIRONMENT, stdin=pipe, stdout=pipe)
 
@@ -138,7 +140,7 @@ class Program:
                     return [int(number) for number in line.split()[1:]]
                 # A profiler or an agent has printed this.
                 sys.stderr.write(line)
-            raise RoundFailed(f"its program has ended with {self.process.wait()}")
+            raise RoundFailed(f"{self.command} has ended with {self.process.wait()}")
 
     def read_cycles(self) -> list[Cycle]:
         times = itertools.batched(self.read("cycles"), len(Cycle._fields), strict=True)

@@ -7,7 +7,8 @@ SCHEDULED_PARTS=(long-tests long-node long-cluster long-fencing long-kills
     long-openapi long-browser long-clients shedlock long-monitoring kubernetes systemd memory postgres stores
     feed spreadsheets bite portable rustdoc advisories packages)
 # These assert speeds, so they need a quiet machine.
-MEASURING_PARTS=(comparisons distance benchmarks versus-release client-speed semaphores overload endurance brownout steady)
+MEASURING_PARTS=(comparisons distance benchmarks versus-release client-speed peers semaphores
+    overload endurance brownout steady)
 FULL_PARTS=("${SCHEDULED_PARTS[@]}" "${MEASURING_PARTS[@]}")
 
 # Release 0.8.0.
@@ -84,6 +85,12 @@ client_speed() {
         --at-most cluster=0.65 --at-most call=0.8 --at-most wait=0.8 \
         --at-most follower=1.35 --at-most balancer=5.3 || status=1
     return "$status"
+}
+
+# Takes options of the benchmark.
+peers() {
+    cargo build --profile dist --locked -q -p leasehold &&
+        tests/benchmarks/peers/run --binary target/dist/leasehold "$@"
 }
 
 semaphores() {
@@ -287,6 +294,10 @@ run_full_part() {
             alert_drills long-alert-drills
             ;;
         client-speed) suite "$1" "Node.js, Go, Java" client_speed ;;
+        peers)
+            suite rivals-lints "Go, staticcheck" go_lints tests/benchmarks/peers/go ./rivals
+            suite "$1" "$(needs_of "$1")" peers --at-least curator@64=2.4 --at-least redisson@64=1.1
+            ;;
         semaphores) suite "$1" "$(needs_of "$1")" semaphores ;;
         stores) suite "$1" "$(needs_of "$1")" tests/suites/stores/run ;;
         feed) suite feed-recipes "Python, PostgreSQL, Prometheus, jq" tests/suites/feed/run ;;

@@ -49,13 +49,26 @@ python_lints() {
     MYPYPATH=plugins/examples/python/tests mypy plugins/examples/python/*.py
 }
 
-brownout_lints() (
-    cd tests/suites/brownout/go || exit
+# go_lints MODULE PACKAGE...
+go_lints() (
+    cd "$1" || exit
     export GOTOOLCHAIN=local CGO_ENABLED=0
     # It would name another Go than ours.
     unset GOROOT
-    ! gofmt -l . | grep . && go vet ./... && staticcheck ./...
+    ! gofmt -l . | grep . && go vet "${@:2}" && staticcheck "${@:2}"
 )
+
+# This tier does not download the rivals' libraries. So their programs get no check of their types.
+check_peers_benchmark() {
+    local folder=tests/benchmarks/peers imports=plugins/clients/conformance:tests/benchmarks/semaphores
+    go_lints $folder/go ./ours ./worker || return
+    javac -Xlint:all -Werror -implicit:none -sourcepath plugins/clients/java/src/main/java \
+        -d "$scratch/peers" $folder/java/{Ours,Workers}.java || return
+    tests/node_modules/.bin/eslint --config tests/eslint.config.js $folder/node || return
+    tests/node_modules/.bin/tsc -p $folder/node || return
+    MYPYPATH=$imports:plugins/clients/python mypy $folder/*.py $folder/python/{ours,workers}.py || return
+    PYTHONPATH=$imports python3 -B -m unittest discover -s $folder
+}
 
 shell_lints() {
     "$python_tools/bin/shellcheck" --external-sources --check-sourced \
@@ -76,7 +89,7 @@ suites_without_a_node() {
     fi
     if runs clients; then
         suite client-units "$CLIENT_NEEDS" tests/suites/clients/run units
-        suite brownout-lints "Go, staticcheck" brownout_lints
+        suite brownout-lints "Go, staticcheck" go_lints tests/suites/brownout/go ./...
     fi
     if runs monitoring; then
         suite alert-rules "$MONITORING_NEEDS" npm --prefix tests run -s alert-rules
@@ -121,6 +134,7 @@ lints_of_sources() {
     suite workflows "Python tools, actionlint" workflow_lints
     suite python-lints "Python tools" python_lints
     suite js-lints "npm packages" npm --prefix tests run -s lint
+    suite benchmark-peers "Python tools, npm packages, Go, staticcheck, Java" check_peers_benchmark
     suite runner Python python3 -B -m unittest discover -s tests/support/runner
     suite bite-list Python tests/suites/bite/run.py --check
     suite policy-lints "Rust linters, Rust for Wasm, Node.js, Python" plugins/build --lint
