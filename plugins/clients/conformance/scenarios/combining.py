@@ -10,10 +10,11 @@ import secrets
 from collections.abc import Iterator
 
 from proxy import CONTINUE_ALONE, Call, Proxy, Rule, for_every_batch, page, pass_on, problem
-from scene import HOUR_MS, TTL_MS, Scene, scenario
+from scene import HOUR_MS, TTL_MS, Scene, needs_jobs, scenario
 from stage import Driver, Json, header, until
 
 from scenarios.hold_target import DELAY, TARGET_MS, begin_with_targets
+from scenarios.jobs import job, outcomes
 
 CALLERS = 16
 ROUNDS_MAX = 30
@@ -139,6 +140,44 @@ async def each_combined_call_keeps_its_hold_target_through_a_delay(s: Scene) -> 
             break
     for call in proxy.seen("acquire"):
         assert call.body.get("hold_target_ms") == asked[call.body["resource"]]
+
+
+@scenario
+@needs_jobs
+async def concurrent_calls_keep_their_jobs_and_outcomes(s: Scene) -> None:
+    """A client may send these calls alone. Their plain neighbours show that it was combining."""
+
+    def combined_verbs() -> set[str]:
+        return {it.verb for it in proxy.calls if it.is_combined and it.body["resource"] in locks}
+
+    proxy, client = await s.begin()
+    # A client may need as many as `CALLERS` calls under way before it combines the later ones.
+    for early, late in itertools.batched(rounds(s), 2, strict=True):
+        locks, jobs = early + late, [f"{name}/job" for name in late]
+        failing = late[::2] + jobs[::2]
+        for name in early:
+            tell_acquire(client, name)
+        for name, run in zip(late, jobs, strict=True):
+            client.tell("once", run, **job(s, resource=run, period=run, fails=run in failing))
+            tell_acquire(client, name)
+        for name in locks:
+            await client.hear(name, event="acquired")
+        for name in locks:
+            client.tell("release", name, fails=name in failing)
+
+        for name in locks:
+            await client.hear(name, event="released")
+            (grant,) = await s.history(name)
+            assert grant.get("outcome") == ("failed" if name in failing else None), name
+        for run in jobs:
+            await client.hear(run, event="ran", ran=True)
+            assert await outcomes(s, run) == ["failed" if run in failing else "succeeded"], run
+        if combined_verbs() == {"acquire", "release"}:
+            break
+    for call in proxy.seen("acquire"):
+        name = call.body["resource"]
+        assert call.body.get("job", {}).get("period") == (name if name.endswith("/job") else None)
+    assert not any(header(batch.head, "work-outcome") for batch in proxy.batches)
 
 
 @scenario

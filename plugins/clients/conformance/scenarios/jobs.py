@@ -1,7 +1,6 @@
 """A client leaves it to the service to refuse a second run, and says how the work has ended."""
 
 import asyncio
-import itertools
 import time
 from datetime import datetime
 from urllib.parse import quote
@@ -10,7 +9,6 @@ from proxy import BAD_GATEWAY, Call, drop_answer, page, pass_on, problem
 from scene import HOUR_MS, ROOMY_TTL_MS, Scene, needs_jobs, scenario, with_a_cluster
 from stage import Driver, Json, header, until
 
-from scenarios.combining import rounds, tell_acquire
 from scenarios.withdrawal import ALWAYS
 
 # Longer than any TTL that the node allows.
@@ -189,34 +187,6 @@ async def a_plain_lock_has_no_outcome_after_its_longest_hold_or_a_shutdown(s: Sc
     await until("the task has the lock", lambda: s.ends(task))
     assert (await client.ask("close", "close", timeout_ms=60_000))["freed"]
     assert {reports(release) for release in proxy.seen("release")} == {(None, "")}
-
-
-@scenario
-@needs_jobs
-async def concurrent_calls_keep_their_jobs_and_outcomes(s: Scene) -> None:
-    proxy, client = await s.begin()
-    # A client may send such calls alone, so we cannot wait for a batch that has them.
-    for names in itertools.islice(rounds(s), 3):
-        failing, plain = names[::2], names[::3]
-        for name in names:
-            if name in plain:
-                tell_acquire(client, name)
-            else:
-                order = job(s, resource=name, period="monday", fails=name in failing)
-                client.tell("once", name, **order)
-        for name in plain:
-            await client.hear(name, event="acquired")
-        for name in plain:
-            client.tell("release", name, fails=name in failing)
-        for name in names:
-            if name in plain:
-                await client.hear(name, event="released")
-                (grant,) = await s.history(name)
-                assert grant.get("outcome") == ("failed" if name in failing else None)
-            else:
-                await client.hear(name, event="ran", ran=True)
-                assert await outcomes(s, name) == ["failed" if name in failing else "succeeded"]
-    assert not any(header(batch.head, "work-outcome") for batch in proxy.batches)
 
 
 @scenario
