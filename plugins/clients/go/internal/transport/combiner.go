@@ -27,6 +27,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptrace"
+	"runtime"
 	"slices"
 	"sort"
 	"sync"
@@ -75,9 +76,13 @@ type combiner struct {
 	queue []*queuedCall
 	// young has the oldest request first.
 	young []*youngRequest
+	// lastAnswered is the latest batch that has ended. The queue waits until that batch's callers
+	// have woken, because they are about to make their next calls.
+	lastAnswered *youngRequest
 	// timer flushes the queue when the oldest young request stops being young.
-	timer       *time.Timer
-	openBatches int
+	timer          *time.Timer
+	isFlushPlanned bool
+	openBatches    int
 	// callsInBatches counts the operations of the open batches.
 	callsInBatches int
 	// busy has an entry for each lock with a call under way, whether queued or not.
@@ -129,18 +134,38 @@ type queuedCall struct {
 
 func newCombiner(t *Transport) *combiner {
 	m := &combiner{Transport: t, linger: linger, busy: map[string]busyLock{}}
-	m.timer = time.AfterFunc(0, func() {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.flush()
-	})
+	m.lastAnswered = &youngRequest{}
+	m.timer = time.AfterFunc(0, m.flush)
 	return m
 }
 
-// newQueuedCall returns nil if the call cannot be batched, is traced or too large, or if the
-// service has lately reported its lock as held. No acquire waits inside a batch, and the release of
-// a lock that others want must not be delayed.
-func (m *combiner) newQueuedCall(ctx context.Context, c *call) *queuedCall {
+// enter counts a call as under way until leave, and queues it if it may join a batch. It returns
+// nil if the call must go alone.
+func (m *combiner) enter(ctx context.Context, c *call) *queuedCall {
+	m.mu.Lock()
+	lock, isBusy := m.busy[c.lock]
+	if !isBusy && len(m.busy)+1 >= companyMin && !time.Now().Before(m.pausedUntil) {
+		lock.first = m.enqueue(ctx, c)
+	} else if isBusy && m.dequeue(lock.first) {
+		// This call must not overtake the first call for its lock.
+		lock.first.goAlone()
+	}
+	m.busy[c.lock] = busyLock{calls: lock.calls + 1, first: lock.first}
+	m.mu.Unlock()
+	if !isBusy {
+		return lock.first
+	}
+	if c.isAcquire && lock.first != nil && lock.first.call.verb == api.Release {
+		// An acquire that overtook the release would find its own client's lock still held.
+		clock.Await(ctx, lock.first.ended, m.linger)
+	}
+	return nil
+}
+
+// enqueue puts the call into the queue. It returns nil if the call cannot be batched, is traced or
+// too large, or if the service has lately reported its lock as held. No acquire waits inside a
+// batch, and the release of a lock that others want must not be delayed. The caller has the mutex.
+func (m *combiner) enqueue(ctx context.Context, c *call) *queuedCall {
 	// The hooks of a caller's httptrace would not be called for a batch.
 	if c.verb == "" || httptrace.ContextClientTrace(ctx) != nil || m.wasFoundHeld(c.lock) {
 		return nil
@@ -154,29 +179,12 @@ func (m *combiner) newQueuedCall(ctx context.Context, c *call) *queuedCall {
 	if len(q.operation) > operationBytesMax {
 		return nil
 	}
-	return q
-}
-
-// enter counts a call as under way until leave, and queues it if it may join a batch. It returns
-// nil if the call must go alone.
-func (m *combiner) enter(ctx context.Context, c *call) *queuedCall {
-	q := m.newQueuedCall(ctx, c)
-	m.mu.Lock()
-	lock, isBusy := m.busy[c.lock]
-	if q == nil || isBusy || len(m.busy)+1 < companyMin || time.Now().Before(m.pausedUntil) {
-		m.busy[c.lock] = busyLock{calls: lock.calls + 1, first: lock.first}
-		m.mu.Unlock()
-		m.follow(ctx, c, lock.first)
-		return nil
-	}
-	defer m.mu.Unlock()
-	m.busy[c.lock] = busyLock{calls: 1, first: q}
 	place := len(m.queue)
 	if c.verb == api.Release {
 		place = m.queuedReleases()
 	}
 	m.queue = slices.Insert(m.queue, place, q)
-	m.flush()
+	m.planFlush()
 	return q
 }
 
@@ -187,23 +195,6 @@ func (m *combiner) leave(c *call) {
 		m.busy[c.lock] = busyLock{calls: lock.calls - 1, first: lock.first}
 	} else {
 		delete(m.busy, c.lock)
-	}
-}
-
-// follow keeps the call c from overtaking first, an earlier call for the same lock. If first is
-// still in the queue, it is sent alone at once.
-func (m *combiner) follow(ctx context.Context, c *call, first *queuedCall) {
-	if first == nil {
-		return
-	}
-	m.mu.Lock()
-	if m.dequeue(first) {
-		first.goAlone()
-	}
-	m.mu.Unlock()
-	if c.isAcquire && first.call.verb == api.Release {
-		// An acquire that overtook the release would find its own client's lock still held.
-		clock.Await(ctx, first.ended, m.linger)
 	}
 }
 
@@ -243,10 +234,8 @@ func (m *combiner) finish(q *queuedCall) {
 	defer m.mu.Unlock()
 	if q.request == nil {
 		m.dequeue(q)
-		return
-	}
-	if q.request.unanswered--; q.request.unanswered == 0 {
-		m.flush()
+	} else if q.request.unanswered--; q.request.unanswered == 0 {
+		m.planFlush()
 	}
 }
 
@@ -264,13 +253,26 @@ func (m *combiner) queuedReleases() int {
 	return sort.Search(len(m.queue), func(i int) bool { return m.queue[i].call.isAcquire })
 }
 
+// planFlush has the queue flushed soon, on another goroutine. The caller has the mutex.
+func (m *combiner) planFlush() {
+	if len(m.queue) > 0 && !m.isFlushPlanned {
+		m.isFlushPlanned = true
+		go m.flush()
+	}
+}
+
 // flush makes requests from the front of the queue while fewer than youngMax requests are young. A
-// full batch is sent regardless, because waiting would gain nothing. The caller has the mutex.
+// full batch is sent regardless, because waiting would gain nothing.
 func (m *combiner) flush() {
+	// One answer wakes several callers. They run first, so that their next calls share a request.
+	runtime.Gosched()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.isFlushPlanned = false
 	now := time.Now()
 	isOver := func(r *youngRequest) bool { return r.unanswered == 0 || !now.Before(r.until) }
 	m.young = slices.DeleteFunc(m.young, isOver)
-	for len(m.queue) > 0 {
+	for len(m.queue) > 0 && m.lastAnswered.unanswered == 0 {
 		if len(m.young) >= youngMax && len(m.queue) < operationsMax {
 			m.timer.Reset(m.young[0].until.Sub(now))
 			return
@@ -332,6 +334,7 @@ func (m *combiner) sendBatch(batch *call, calls []*queuedCall) {
 // suggests that batches do not get through.
 func (m *combiner) deliver(calls []*queuedCall, failure error) {
 	m.mu.Lock()
+	m.lastAnswered = calls[0].request
 	m.openBatches--
 	m.callsInBatches -= len(calls)
 	switch {
@@ -344,7 +347,7 @@ func (m *combiner) deliver(calls []*queuedCall, failure error) {
 		// outage.
 		m.pause(min(max(2*m.lastPause, pauseFirst), PauseMax))
 	}
-	m.flush()
+	m.planFlush()
 	m.mu.Unlock()
 	for _, q := range calls {
 		q.failure = failure

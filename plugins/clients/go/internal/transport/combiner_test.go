@@ -7,6 +7,7 @@ import (
 	"net/http/httptrace"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -31,6 +32,29 @@ func TestQueuedCallsShareARequestAndGetTheirOwnAnswers(t *testing.T) {
 	r.ends(release, nil)
 	r.ends(acquire, leasehold.ErrDenied)
 	r.close()
+}
+
+func TestTheCallersOfABatchShareTheirNextRequest(t *testing.T) {
+	// With more threads, the flush can run beside the last caller, and leave without its call.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	nothing := func(context.Context, *leasehold.Guard) error { return nil }
+	// The scheduler may still preempt that caller, so one success is enough.
+	expect.Eventually(t, func() bool {
+		r := start(t)
+		unblock := r.block()
+		for i, lock := range []string{"a", "b", "c"} {
+			r.queued(i+1, inBackground(func() error { return r.client.Do(ctx, lock, once, nothing) }))
+		}
+		unblock()
+		r.next("[acquire a, acquire b, acquire c]").results(granted("a"), granted("b"), granted("c"))
+		next := expect.Receive(t, r.requests)
+		if len(next.Operations) < 3 {
+			return false
+		}
+		next.results(released, released, released)
+		r.close()
+		return true
+	})
 }
 
 func TestAStuckRequestHoldsCallsBackOnlyForTheLinger(t *testing.T) {
