@@ -182,6 +182,15 @@ describe("a batch", () => {
     assert.equal(rig.node.calls.length, 3);
   });
 
+  test("is followed by one batch with the next calls of all its callers", async (t) => {
+    const rig = new Rig(await startNode(t));
+    const first = rig.take("first");
+    const cycles = ["a", "b", "c"].map((name) => rig.client.request(name, {}, () => {}));
+    rig.node.next("batch", (call) => void first.then(() => call.reply(200, call.usual)));
+    await Promise.all(cycles);
+    assert.deepEqual(rig.requests, ["acquire-lock first", "batch a b c", "batch a b c"]);
+  });
+
   test("gives each caller its own answer", async (t) => {
     const rig = await Rig.used(t);
     const held = await rig.take("c");

@@ -121,7 +121,7 @@ export class Combiner {
       if (queued) {
         lock.first = undefined;
         for (const wake of queued.followers) wake();
-        if (this.#young.delete(queued)) this.#planFlush();
+        if (this.#young.delete(queued) && this.#queueLength > 0) this.#planFlush();
       }
     }
   }
@@ -139,7 +139,10 @@ export class Combiner {
 
   /** Returns undefined if the call must go alone. */
   #newQueuedCall(call: LockCall<unknown>): QueuedCall | undefined {
-    if (this.#busy.size < COMPANY_MIN || steadyNow() < this.#pausedUntil) return undefined;
+    // The calls of a batch all end before any of their callers makes its next call. The flush that
+    // the batch has planned shows that the first of those callers has company too.
+    const hasCompany = this.#busy.size >= COMPANY_MIN || this.#isFlushPlanned;
+    if (!hasCompany || steadyNow() < this.#pausedUntil) return undefined;
     // A batch belongs to no caller's trace, so by default traced calls go alone. This is checked
     // for each call, because a tracer may start after the client.
     const isWanted = this.combine ?? !mayBeTraced();
@@ -211,7 +214,7 @@ export class Combiner {
    * their next calls in that turn, and so get into the same batch.
    */
   #planFlush(): void {
-    if (this.#isFlushPlanned || this.#queueLength === 0) return;
+    if (this.#isFlushPlanned) return;
     this.#isFlushPlanned = true;
     afterIo(() => this.#flush());
   }
