@@ -35,16 +35,18 @@ const bootNow = process.platform === "linux" ? () => uptime() * 1000 : () => 0;
  */
 export const JUMP_MIN_MS = 20;
 
-/** Reading the uptime opens a file, so a reading is reused for this long, a tenth of its step. */
-const BOOT_REUSE_MS = 1;
-let lastReading: Instant | undefined;
+/** Reading the uptime opens a file, so the steady clock carries a reading on for one step. */
+const BOOT_REUSE_MS = 10;
+let lastReading: Instant = { steady: -Infinity, boot: 0, wall: 0 };
 
 export function now(): Instant {
   const steady = steadyNow();
   const wall = wallNow();
-  // A suspend moves the wall clock, so a reading from before a suspend is never reused.
-  if (lastReading?.wall === wall && steady - lastReading.steady < BOOT_REUSE_MS) {
-    return { steady, boot: lastReading.boot, wall };
+  const ageMs = steady - lastReading.steady;
+  // A suspend moves the wall clock further than the steady clock, so a reading from before a
+  // suspend is never reused. The wall clock has steps of 1 ms.
+  if (ageMs < BOOT_REUSE_MS && Math.abs(wall - lastReading.wall - ageMs) < 1) {
+    return { steady, boot: lastReading.boot + ageMs, wall };
   }
   lastReading = { steady, boot: bootNow(), wall };
   return lastReading;

@@ -147,7 +147,6 @@ export async function runAndRelease<T, G>(
 
 /** Escapes all but slashes and the unreserved characters of RFC 3986, as all clients do. */
 function percentEncode(resource: string): string {
-  return encodeURIComponent(resource)
-    .replaceAll("%2F", "/")
-    .replace(/[!'()*]/g, (mark) => `%${mark.charCodeAt(0).toString(16).toUpperCase()}`);
+  const hex = (text: string) => Buffer.from(text).toString("hex").toUpperCase();
+  return resource.replace(/[^\w.~/-]+/g, (text) => hex(text).replace(/../g, "%$&"));
 }

@@ -45,8 +45,9 @@ export interface HttpResponse {
 }
 
 export class Exchange {
+  readonly #result = Promise.withResolvers<HttpResponse>();
   /** Rejects with an AttemptFailure, or with the reason of the signal. */
-  readonly response: Promise<HttpResponse>;
+  readonly response = this.#result.promise;
   readonly #request: HttpRequest;
   readonly #addresses: Addresses;
   readonly #outgoing: http.ClientRequest;
@@ -58,17 +59,11 @@ export class Exchange {
   #onOverdue: ((timeout: AttemptFailure) => void) | undefined;
   #isOverdue = false;
   #stopTimeout: () => void;
-  #resolve!: (response: HttpResponse) => void;
-  #reject!: (error: unknown) => void;
 
   constructor(request: HttpRequest, options: DialOptions, addresses: Addresses) {
     this.#request = request;
     this.#addresses = addresses;
     this.#address = addresses.first;
-    this.response = new Promise((resolve, reject) => {
-      this.#resolve = resolve;
-      this.#reject = reject;
-    });
     options.onTunnel = (connect) => {
       this.#tunnel = connect;
     };
@@ -102,7 +97,7 @@ export class Exchange {
     this.#finish();
     this.#tunnel?.destroy();
     this.#outgoing.destroy();
-    this.#reject(error);
+    this.#result.reject(error);
   }
 
   /** Makes the next connection prefer another address of the server's name. */
@@ -172,7 +167,7 @@ export class Exchange {
     });
     incoming.on("end", () => {
       this.#finish();
-      this.#resolve({ status: incoming.statusCode ?? 0, headers: incoming.headers, text });
+      this.#result.resolve({ status: incoming.statusCode ?? 0, headers: incoming.headers, text });
     });
   }
 

@@ -41,6 +41,9 @@ export class Server {
     const basePath = url.pathname.replace(/\/+$/, "");
     this.url = url.origin + basePath;
     this.#agent = createAgent(url, tls, proxy);
+    // All its connections are alike. The agent would otherwise build the name of their pool several
+    // times for each request, from all options and the whole text of the certificates.
+    this.#agent.getName = () => this.url;
     if (proxy && url.protocol === "http:") {
       this.#peer = urlToHttpOptions(proxy.url);
       this.#pathPrefix = this.url;

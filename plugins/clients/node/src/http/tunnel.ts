@@ -1,5 +1,8 @@
 // An HTTPS agent that reaches its server through an HTTP proxy. For each connection it asks the
 // proxy for a tunnel with CONNECT, and then runs TLS through that tunnel.
+//
+// The option `proxyEnv` of Node's own agent cannot replace this. It ignores `lookup` for the
+// proxy's name, and keeps the connection of an aborted request until the proxy answers.
 
 import { once } from "node:events";
 import http from "node:http";
