@@ -39,7 +39,6 @@ from ._settings import (
 )
 from ._steps import run_blocking
 from ._transport import Service, Transport
-from ._worker import run_async
 
 DEFAULT_TTL = 10
 # The error codes for which `run_if_free` returns False. `would_deadlock` means that the job would
@@ -328,7 +327,7 @@ class Client:
         """Like `shutdown`. It cancels the `async with` blocks."""
         runtime = self._runtime()
         steps = runtime.shut_down(seconds("timeout", timeout, least=0))
-        return await run_async(steps, runtime.process.calls.spawn)
+        return await runtime.process.calls.run_async(steps)
 
     def __enter__(self) -> Self:
         return self
@@ -368,12 +367,12 @@ class Client:
     def _runtime(self) -> Runtime:
         """This client's runtime in the current process, which is created at its first use."""
         process = current_process()
-        if process not in self._runtimes:
-            service = self._new_service(process)
-            runtime = Runtime(service, process, self._extra_headers, self._client_id, self._timeout)
-            # If two threads get here at once, both use the runtime that was stored first.
-            self._runtimes.setdefault(process, runtime)
-        return self._runtimes[process]
+        if runtime := self._runtimes.get(process):
+            return runtime
+        service = self._new_service(process)
+        runtime = Runtime(service, process, self._extra_headers, self._client_id, self._timeout)
+        # If two threads get here at once, both use the runtime that was stored first.
+        return self._runtimes.setdefault(process, runtime)
 
     def _new_service(self, process: Process) -> Service:
         """Creates the object that sends the requests. `FakeClient` overrides this method."""
@@ -406,7 +405,7 @@ def _check_permits(permits: object, shared: bool | None) -> None:
 def _job(
     at_least: Duration, period: str | None, until_success: bool, alert_after: Duration | None
 ) -> Job | None:
-    if not isinstance(period, str | None):
+    if period is not None and not isinstance(period, str):
         raise ValueError(f"period={period!r} is not a string")
     alert_after = None if alert_after is None else seconds("alert_after", alert_after)
     job = Job(seconds("at_least", at_least, least=0), period, until_success, alert_after)

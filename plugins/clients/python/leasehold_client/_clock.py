@@ -6,17 +6,18 @@ can make the client believe in a lock that has expired at the service.
 """
 
 import time
+from dataclasses import dataclass
 from functools import partial
-from typing import NamedTuple
 
 _BOOTTIME = getattr(time, "CLOCK_BOOTTIME", None)
 # freezegun, with which applications fake the time in tests, replaces these functions in every
 # module. It does not look into a partial, so the client keeps the real clocks.
 _monotonic = partial(time.monotonic)
-_wall = partial(time.time)
+wall = partial(time.time)
 
 
-class Instant(NamedTuple):
+@dataclass(slots=True)
+class Instant:
     """One moment on both clocks, in seconds."""
 
     boot: float
@@ -36,4 +37,4 @@ def boot() -> float:
 
 
 def now() -> Instant:
-    return Instant(boot(), _wall())
+    return Instant(boot(), wall())

@@ -2,7 +2,7 @@
 
 A *call* is one acquire or release. A *batch* is one request that carries several calls, and is *in
 flight* until it is answered. A *queued call* waits for the next batch, and a call *goes alone* if
-it is sent as a request of its own. A `QueuedCall` records the progress of each call.
+it is sent as a request of its own. A `QueuedCall` records the progress of a queued call.
 
 A caller queues its call in `_enter`, and sleeps. The *calls thread*, a background thread of the
 process, empties the queue into batches in `_flush`. It does so while fewer than `YOUNG_MAX`
@@ -84,16 +84,13 @@ STRICT_JSON = json.JSONEncoder(ensure_ascii=False, allow_nan=False)
 
 @dataclass(eq=False)
 class QueuedCall:
-    """The combiner's record of one acquire or release, from the call's start to its end.
-
-    A call that never enters the queue has one too, so that `_busy` knows its lock.
-    """
+    """The record of one acquire or release, from its entry into the queue to its end."""
 
     resource: str
     is_release: bool
     call: Call
-    #: The call's JSON for a batch. It is empty unless the call has entered the queue.
-    operation: Json = field(default_factory=dict)
+    #: The call's JSON for a batch.
+    operation: Json
     #: Set when the caller can continue: the call is to go alone, or its batch has ended.
     ready: Flag = field(default_factory=Flag)
     #: Set when the whole call has ended, including its retries.
@@ -147,7 +144,9 @@ class Combiner(Transport):
         # The calls under way, queued or not, by the name of their lock. A race between threads can
         # lose an entry. The only harm is that two concurrent calls for that lock then reach the
         # service in an arbitrary order.
-        self._busy: dict[str, list[QueuedCall]] = {}
+        self._busy: dict[str, list[Call]] = {}
+        # The calls under way that are or have been in the queue.
+        self._records: dict[Call, QueuedCall] = {}
         self._has_company_until = -math.inf
         # Until this time, callers rely on a flush that is already scheduled. A boolean would stay
         # true for ever if an exception from a signal handler kept that flush from being scheduled.
@@ -160,26 +159,30 @@ class Combiner(Transport):
         self._next_pause = PAUSE_FIRST
 
     def call[T](self, request: Request[T], call: Call) -> Steps[T]:
-        queued = _queued_call_for(request, call)
-        if queued is None:
+        resource = _lock_of(request)
+        if resource is None:
             return (yield from super().call(request, call))
-        same_lock = self._busy.setdefault(queued.resource, [])
-        same_lock.append(queued)
+        is_release = isinstance(request, Release)
+        same_lock = self._busy.setdefault(resource, [])
+        same_lock.append(call)
+        made = None
         try:
             first = same_lock[0]
-            if first is not queued:
-                yield from self._follow(queued, first)
-            elif self._may_combine(queued) and (operation := self._operation(queued, request)):
-                queued.operation = operation
-                yield from self._enter(queued)
-            return (yield from self._repeat(request, call, queued.attempt))
+            if first is not call:
+                yield from self._follow(call, is_release, first)
+            elif self._may_combine(resource, call):
+                if operation := self._operation(request, call, is_release):
+                    queued = self._records[call] = QueuedCall(resource, is_release, call, operation)
+                    made = yield from self._enter(queued)
+            return (yield from self._repeat(request, call, made))
         finally:
-            same_lock.remove(queued)
+            same_lock.remove(call)
             if not same_lock:
-                self._busy.pop(queued.resource, None)
-            queued.ended.set()
+                self._busy.pop(resource, None)
+            if record := self._records.pop(call, None):
+                record.ended.set()
 
-    def _may_combine(self, queued: QueuedCall) -> bool:
+    def _may_combine(self, resource: str, call: Call) -> bool:
         """Whether the call may be queued.
 
         An acquire of a lock that was recently found held goes alone, because it will probably have
@@ -190,33 +193,34 @@ class Combiner(Transport):
             self._has_company_until = at + COMPANY_FOR
         # Headers that are specific to this call, such as its trace context, would be lost in a
         # batch.
-        is_plain = queued.call.may_combine and queued.call.headers == self._fixed_headers
+        is_plain = call.may_combine and call.headers == self._fixed_headers
         is_combining = self._paused_until <= at < self._has_company_until
-        return is_plain and is_combining and not self._was_found_held(queued.resource)
+        return is_plain and is_combining and not self._was_found_held(resource)
 
-    def _follow(self, queued: QueuedCall, first: QueuedCall) -> Steps[None]:
+    def _follow(self, call: Call, is_release: bool, first: Call) -> Steps[None]:
         """Prepares a call to go alone because `first`, a call for the same lock, is under way.
 
         If `first` is queued, it goes alone too. An acquire then waits for it, for `LINGER` at most,
         so as not to overtake a call that the queue has delayed.
         """
-        self._go_alone(first)
-        if first.operation and not queued.is_release:
-            # An acquire that overtook a release would find the lock still held.
-            awaited = first.ended if first.is_release else first.ready
-            yield from queued.call.sleep_until(boot() + LINGER, awaited)
+        if queued := self._records.get(first):
+            self._go_alone(queued)
+            if not is_release:
+                # An acquire that overtook a release would find the lock still held.
+                awaited = queued.ended if queued.is_release else queued.ready
+                yield from call.sleep_until(boot() + LINGER, awaited)
 
-    def _operation[T](self, queued: QueuedCall, request: Request[T]) -> Json | None:
+    def _operation[T](self, request: Request[T], call: Call, is_release: bool) -> Json | None:
         """The call's JSON for a batch, or None if it is too large or cannot be encoded.
 
         A value that cannot be encoded must fail only its own call, and not a whole batch.
         """
         body = request.body()
-        timeout_ms = announced_timeout_ms(body, queued.call.limit(self._attempt_timeout(1)))
-        verb = "release" if queued.is_release else "acquire"
+        timeout_ms = announced_timeout_ms(body, call.limit(self._attempt_timeout(1)))
+        verb = "release" if is_release else "acquire"
         operation = {"op": verb, "timeout_ms": timeout_ms, **body}
         # A release needs no check: it has only a token, and a name that the service has accepted.
-        if queued.is_release:
+        if is_release:
             return operation
         try:
             size = len(STRICT_JSON.encode(operation).encode())
@@ -224,8 +228,8 @@ class Combiner(Transport):
             return None
         return operation if size <= OPERATION_BYTES_MAX else None
 
-    def _enter(self, queued: QueuedCall) -> Steps[None]:
-        """Queues the call, and returns when its batch has ended or it may go alone."""
+    def _enter(self, queued: QueuedCall) -> Steps[MadeAttempt | None]:
+        """Queues the call. Returns its outcome in a batch, or None once it may go alone."""
         call = queued.call
         call.check()
         # An exception from a signal handler can end this function at any line. So the call counts
@@ -252,6 +256,7 @@ class Combiner(Transport):
                 yield from call.sleep_until(boot() + call.limit(BATCH_WAIT_MAX), queued.ready)
             if not queued.ready.is_set:
                 raise Unavailable("no server could serve the request: the connection timed out")
+            return queued.attempt
         finally:
             self._go_alone(queued)
             if queued.ready.is_set:
@@ -365,7 +370,10 @@ class Combiner(Transport):
             return
         success = "released" if queued.is_release else "grant"
         answer = result.get(success if result["status"] == 200 else "problem")
-        own = exchange._replace(response=Response(result["status"], {}), answer=answer)
+        response = Response(result["status"], {})
+        own = Exchange(
+            exchange.correlation_id, exchange.credential, exchange.sent, response, answer
+        )
         queued.attempt = MadeAttempt(server, own)
 
     def _read[T](self, server: Server, request: Request[T], exchange: Exchange) -> T:
@@ -375,10 +383,8 @@ class Combiner(Transport):
         return super()._read(server, request, exchange)
 
 
-def _queued_call_for[T](request: Request[T], call: Call) -> QueuedCall | None:
-    """The record for an acquire or a release. Other requests are never combined, and get None."""
+def _lock_of[T](request: Request[T]) -> str | None:
+    """The lock of an acquire or a release. Other requests are never combined, and get None."""
     if isinstance(request, Acquire):
-        return QueuedCall(request.options.resource, is_release=False, call=call)
-    if isinstance(request, Release):
-        return QueuedCall(request.grant.resource, is_release=True, call=call)
-    return None
+        return request.options.resource
+    return request.grant.resource if isinstance(request, Release) else None

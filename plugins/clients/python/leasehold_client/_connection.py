@@ -11,13 +11,14 @@ seconds.
 
 import contextlib
 import errno
+import itertools
 import os
 import re
 import socket
 import ssl
 import threading
 from collections.abc import Callable, Mapping
-from functools import partial
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from ._clock import boot
@@ -34,20 +35,15 @@ SLOW_SEND = 0.004
 # A renewal's connection may stay open after its timeout, because a late response still helps. This
 # is how often it then asks `keeps_waiting` whether the response is still of use.
 OVERDUE_CHECK_EVERY = 0.5
-STATUS_LINE = re.compile(r"HTTP/1\.([01]) ([0-9]{3})(?: |$)")
+STATUS_LINE = re.compile(r"HTTP/1\.([01]) ([0-9]{3})[ \r]")
+# A header's name, and its value without the white space around it.
+HEADER = re.compile(r"\n([^:\n]*):[ \t]*(.*\S|)")
 # The TLS alerts with which a server refuses the client's certificate.
 REFUSING_ALERT = re.compile(r"ALERT_\w*(CERTIFICATE|UNKNOWN_CA)")
 # How different versions of OpenSSL report that the reply to their handshake is not TLS.
 NOT_TLS = re.compile("wrong.version.number|packet.length.too.long|record.layer.failure", re.I)
 LENGTH = re.compile("[0-9]{1,15}")
-# The status line and headers of a 200 as a Leasehold node writes them. Group 1 is the body's
-# length. It does not match a response that may close the connection or is chunked.
-USUAL_HEAD = re.compile(
-    rb"HTTP/1\.1 200 OK\r\n"
-    rb"(?:content-length: ([0-9]{1,15})\r\n|(?!connection|content-length|transfer)[a-z-]+: .*\n)+"
-    rb"\r\n"
-)
-CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(?:;|$)")
+CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(?:;|\r\n)")
 
 
 class NetworkError(Exception):
@@ -95,39 +91,35 @@ class Address(NamedTuple):
     sockaddr: tuple[Any, ...]
 
 
-class Response(NamedTuple):
+@dataclass(slots=True)
+class Response:
     status: int
-    #: The names are in lower case.
+    #: The names and the values are in lower case.
     headers: dict[str, str]
     body: bytes = b""
 
 
-def encode_request(
-    method: str, target: str, headers: Mapping[str, str], body: bytes = b""
-) -> bytes:
-    lines = [f"{method} {target} HTTP/1.1"]
-    lines += [f"{name}: {value}" for name, value in headers.items()]
-    if body:
-        lines.append(f"Content-Length: {len(body)}")
-    return "\r\n".join(lines).encode("ascii") + b"\r\n\r\n" + body
+def header_lines(headers: Mapping[str, str]) -> str:
+    return "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
 
 
-def _parse_headers(lines: list[str]) -> dict[str, str]:
-    """Parses header lines into a dict with lower-case names.
+def _parse_head(head: str) -> Response:
+    """Parses a response's status line and headers.
 
     The different values of a repeated header are joined. Otherwise one value could hide a
     conflicting one, such as a second Content-Length.
     """
-    headers: dict[str, str] = {}
-    repeated: dict[str, set[str]] = {}
-    for line in lines:
-        name, _, value = line.partition(":")
-        name, value = name.lower(), value.strip()
-        if headers.setdefault(name, value) != value:
-            repeated.setdefault(name, {headers[name]}).add(value)
-    for name, values in repeated.items():
-        headers[name] = ", ".join(sorted(values))
-    return headers
+    status_line = STATUS_LINE.match(head)
+    if not status_line:
+        raise NetworkError("the answer is not HTTP")
+    pairs = HEADER.findall(head.lower())
+    headers = dict(pairs)
+    if len(headers) < len(pairs):
+        groups = itertools.groupby(sorted(set(pairs)), key=lambda pair: pair[0])
+        headers = {name: ", ".join(value for _, value in group) for name, group in groups}
+    if status_line[1] == "0":
+        headers.setdefault("connection", "close")
+    return Response(int(status_line[2]), headers)
 
 
 class Connection:
@@ -231,46 +223,32 @@ class Connection:
                 raise NotTls from error.__cause__
             raise
 
-    def open_tunnel(self, request: bytes, timeout: float) -> Steps[Response]:
-        """Sends a CONNECT request to a proxy, and returns the response's status and headers."""
-        yield from self._send(request, timeout)
-        return (yield from self._read_head())
+    def exchange(self, request: bytes, timeout: float, is_connect: bool = False) -> Steps[Response]:
+        """Sends the request, and reads the response. The timeout covers both.
 
-    def exchange(self, request: bytes, timeout: float) -> Steps[Response]:
-        yield from self._send(request, timeout)
-        return (yield from self._read_response())
-
-    def ping(self, request: bytes, timeout: float) -> Steps[Response]:
-        """Like `exchange`, for a health probe. A usual 200 is returned without headers or body.
-
-        A client that waits for a lock does nothing but probe, so parsing would be much of its cost.
+        After a CONNECT request, the proxy's tunnel begins right behind the headers.
         """
-        yield from self._send(request, timeout)
-        yield from self._receive_more()
-        head = USUAL_HEAD.match(self._buffer)
-        if head and head[1] and head.end() + int(head[1]) == len(self._buffer):
-            self._buffer.clear()
-            return Response(200, {})
-        return (yield from self._read_response())
-
-    def _read_response(self) -> Steps[Response]:
-        head = yield from self._read_head()
-        body = yield from self._read_body(head)
-        # Surplus bytes would pass for the answer to the next request.
-        if self._buffer or "close" in head.headers.get("connection", "").lower():
-            self.is_reusable = False
-        return Response(head.status, head.headers, body)
-
-    def _send(self, data: bytes, timeout: float) -> Steps[None]:
-        """Sends the request. The timeout covers both the sending and the whole response."""
         began = boot()
         self._deadline = began + timeout
         self._answer_size = 0
-        while data:
-            count = yield from self._when_ready(partial(self._write, data), for_writing=True)
-            data = data[count:]
+        unsent = request
+        while unsent:
+            unsent = unsent[(yield from self._when_ready(self._write, unsent, for_writing=True)) :]
         if boot() - began < SLOW_SEND:
-            yield Wait(self._deadline, sock=self._sock)
+            yield Wait(self._deadline, (), self._sock.fileno())
+        # Interim answers, such as 103, come before the real one.
+        while True:
+            response = _parse_head((yield from self._read_through(b"\r\n\r\n")).decode("latin-1"))
+            if response.status >= 200:
+                break
+        if is_connect:
+            return response
+        if response.status not in (204, 304):
+            response.body = yield from self._read_body(response.headers)
+        # Surplus bytes would pass for the answer to the next request.
+        if self._buffer or "close" in response.headers.get("connection", ""):
+            self.is_reusable = False
+        return response
 
     def _write(self, data: bytes) -> int:
         try:
@@ -285,89 +263,68 @@ class Connection:
             raise BlockingIOError
         return count
 
-    def _read_head(self) -> Steps[Response]:
-        while True:
-            head = yield from self._read_until(b"\r\n\r\n")
-            first, *lines = head.decode("latin-1").split("\r\n")
-            status_line = STATUS_LINE.match(first)
-            if not status_line:
-                raise NetworkError("the answer is not HTTP")
-            headers = _parse_headers(lines)
-            if status_line[1] == "0":
-                headers.setdefault("connection", "close")
-            status = int(status_line[2])
-            # Interim answers, such as 103, come before the real one.
-            if status >= 200:
-                return Response(status, headers)
-
-    def _read_body(self, head: Response) -> Steps[bytes]:
-        if head.status in (204, 304):
-            return b""
-        if head.headers.get("transfer-encoding", "").lower() == "chunked":
-            return (yield from self._read_chunks())
-        length = head.headers.get("content-length")
+    def _read_body(self, headers: Mapping[str, str]) -> Steps[bytes]:
+        if headers.get("transfer-encoding") == "chunked":
+            return self._read_chunks()
+        length = headers.get("content-length")
         if length is None:
-            self.is_reusable = False
-            while (yield from self._receive()):
-                pass
-            return self._take(len(self._buffer))
+            return self._read_to_end()
         if not LENGTH.fullmatch(length):
             raise NetworkError("the answer has no valid Content-Length")
-        return (yield from self._read_exactly(int(length)))
+        return self._read_exactly(int(length))
 
     def _read_chunks(self) -> Steps[bytes]:
         body = bytearray()
         while True:
-            size_line = CHUNK_SIZE.match((yield from self._read_until(b"\r\n")))
+            size_line = CHUNK_SIZE.match((yield from self._read_through(b"\r\n")))
             if not size_line:
                 raise NetworkError("the answer has an HTTP chunk without a size")
             size = int(size_line[1], 16)
             if not size:
                 break
             body += yield from self._read_exactly(size)
-            if (yield from self._read_until(b"\r\n")):
+            if (yield from self._read_through(b"\r\n")) != b"\r\n":
                 raise NetworkError("the answer has an HTTP chunk longer than its declared size")
         # Trailers follow, up to an empty line.
-        while (yield from self._read_until(b"\r\n")):
+        while (yield from self._read_through(b"\r\n")) != b"\r\n":
             pass
         return bytes(body)
 
-    def _read_until(self, end: bytes) -> Steps[bytes]:
+    def _read_to_end(self) -> Steps[bytes]:
+        self.is_reusable = False
+        while data := (yield from self._when_ready(self._sock.recv, READ_SIZE)):
+            self._store(data)
+        return self._buffer.take_bytes()
+
+    def _read_through(self, end: bytes) -> Steps[bytes]:
+        """Reads up to and including the first occurrence of `end`."""
         while (size := self._buffer.find(end)) < 0:
-            yield from self._receive_more()
-        return self._take(size + len(end))[:size]
+            self._store((yield from self._when_ready(self._sock.recv, READ_SIZE)))
+        return self._buffer.take_bytes(size + len(end))
 
     def _read_exactly(self, size: int) -> Steps[bytes]:
         while len(self._buffer) < size:
-            yield from self._receive_more()
-        return self._take(size)
+            self._store((yield from self._when_ready(self._sock.recv, READ_SIZE)))
+        return self._buffer.take_bytes(size)
 
-    def _take(self, size: int) -> bytes:
-        taken = bytes(self._buffer[:size])
-        del self._buffer[:size]
-        return taken
-
-    def _receive_more(self) -> Steps[None]:
-        if not (yield from self._receive()):
+    def _store(self, received: bytes) -> None:
+        if not received:
             raise NetworkError("the connection was closed")
-
-    def _receive(self) -> Steps[bool]:
-        """Returns False at the end of the stream."""
-        data = yield from self._when_ready(partial(self._sock.recv, READ_SIZE))
-        self._answer_size += len(data)
+        self._answer_size += len(received)
         if self._answer_size > ANSWER_MAX:
             raise NetworkError(f"the answer is longer than {ANSWER_MAX} bytes")
-        self._buffer += data
-        return bool(data)
+        self._buffer += received
 
-    def _when_ready[T](self, operation: Callable[[], T], for_writing: bool = False) -> Steps[T]:
+    def _when_ready[*A, T](
+        self, operation: Callable[[*A], T], *arguments: *A, for_writing: bool = False
+    ) -> Steps[T]:
         """Repeats a non-blocking operation until it succeeds, or raises TimedOut."""
         while not self._is_hung_up:
             # We try once more after the deadline. If this process has stalled, a response that
             # arrived meanwhile is then read instead of being reported as a timeout.
             is_last_try = boot() >= self._deadline
             try:
-                return operation()
+                return operation(*arguments)
             except ssl.SSLWantReadError:
                 for_writing = False
             except ssl.SSLWantWriteError:
@@ -378,7 +335,7 @@ class Connection:
                 raise network_error(error) from error
             if is_last_try and not self._extend_deadline():
                 break
-            yield Wait(self._deadline, sock=self._sock, for_writing=for_writing)
+            yield Wait(self._deadline, (), self._sock.fileno(), for_writing)
         raise TimedOut
 
     def _extend_deadline(self) -> bool:

@@ -23,7 +23,6 @@ from ._log import log
 from ._requests import ELECTION_KEY
 from ._runtime import Runtime
 from ._steps import Steps, Wait, run_blocking
-from ._worker import run_async
 
 # The pause after a failed acquire, in seconds. It doubles with each failure up to the maximum,
 # which limits how long nobody leads after an outage.
@@ -103,7 +102,7 @@ class Candidate:
             except (Denied, NotAcquired, Unavailable) as error:
                 if self._is_lasting(error):
                     raise
-                await run_async(self._pause_after(error), self._runtime.process.calls.spawn)
+                await self._runtime.process.calls.run_async(self._pause_after(error))
         return None
 
     def _begin_term[T](self, guard: Guard) -> Term[T]:

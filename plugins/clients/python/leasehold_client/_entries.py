@@ -61,23 +61,25 @@ class Entries[G: BaseGuard]:
         """A pickle or a deep copy of a `Lock` has no entries, so it can release none of ours."""
         return type(self), ()
 
-    def note_attempt(self) -> None:
-        """Records that the current runner tries to enter.
+    def note_attempt(self) -> object:
+        """Records that the current runner tries to enter, and returns that runner.
 
         A failed entry counts too, because a framework's hook may call `__exit__` all the same. That
         exit must not take the guard of the only runner that has succeeded.
         """
+        runner = _runner()
         if len(self._users) < 2:
-            self._users.add(weakref.ref(_runner()))
+            self._users.add(weakref.ref(runner))
+        return runner
 
     def has(self, guard: Guard) -> bool:
         """Whether the guard comes from an open entry, alone or as one of several locks."""
         return any(guard in entry.guard._members() for entry in self._open.copy())
 
-    def add(self, guard: G) -> None:
+    def add(self, guard: G, runner: object) -> None:
         """Records an entry. It reads the stack, so `__enter__` or `__aenter__` must call it."""
         is_with_statement = _is_entering_with(sys._getframe(1).f_back)
-        self._open.append(_Entry(guard, _calling_frame(), _runner(), is_with_statement))
+        self._open.append(_Entry(guard, _calling_frame(), runner, is_with_statement))
 
     def take(self) -> G:
         """Removes the entry that is ending, and returns its guard.
@@ -93,23 +95,22 @@ class Entries[G: BaseGuard]:
         Otherwise it raises RuntimeError, because a guess could release another caller's lock.
         """
         frame = _calling_frame()
-        runner = _runner()
-        entries = [
-            entry
-            for entry in self._open.copy()
-            if entry.frame is frame or not entry.is_with_statement
-        ]
-        of_statement = [entry for entry in entries if entry.frame is frame]
-        of_runner = [entry for entry in entries if entry.runner is runner]
-        of_only_user = entries if len(self._users) == 1 else []
-        for candidates in (of_statement, of_runner[-1:], of_only_user):
-            if len(candidates) == 1:
-                self._open.remove(candidates[0])
-                return candidates[0].guard
-        raise RuntimeError(
-            "this exit matches no entry of this thread or task, so it has released nothing: exit "
-            "only after a successful entry, and use acquire() and release() to pass a lock on"
-        )
+        entries = self._open.copy()
+        found = [entry for entry in entries if entry.frame is frame]
+        if len(found) != 1:
+            runner = _runner()
+            entries = [entry for entry in entries if entry in found or not entry.is_with_statement]
+            found = [entry for entry in entries if entry.runner is runner][-1:]
+        if not found and len(self._users) == 1:
+            found = entries
+        if len(found) != 1:
+            raise RuntimeError(
+                "this exit matches no entry of this thread or task, so it has released nothing: "
+                "exit only after a successful entry, and use acquire() and release() to pass a "
+                "lock on"
+            )
+        self._open.remove(found[0])
+        return found[0].guard
 
 
 def _is_entering_with(frame: FrameType | None) -> bool:

@@ -29,7 +29,6 @@ from ._keeper import Ending, Hold, Keeper
 from ._process import current_process
 from ._settings import Duration
 from ._steps import Steps, Wait, block, run_blocking
-from ._worker import run_async
 
 # A cancelled block waits this many seconds for its release. A healthy release ends within that
 # time, and a slow one continues in the background, so that it does not delay the cancellation.
@@ -231,7 +230,7 @@ class BaseGuard(ABC):
         ended = self._end_work(ending)
         if not ended:
             return False
-        release = run_async(self._release_steps(ended), self._keeper.clean_ups.spawn)
+        release = self._keeper.clean_ups.run_async(self._release_steps(ended))
         if timeout is None:
             await release
         else:

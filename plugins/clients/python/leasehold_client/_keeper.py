@@ -119,7 +119,7 @@ class Keeper:
         self.process = process
         self.headers = headers
         self.leftovers = Leftovers(process, headers)
-        self.clean_ups = CleanUps(process.clean_ups.spawn)
+        self.clean_ups = CleanUps(process.clean_ups)
         self._service = service
         # The mutex is reentrant, because a signal handler may release a lock while its thread holds
         # the mutex.
@@ -226,7 +226,7 @@ class Keeper:
             hold.renewal.end_work(at)
             if not hold.renewal.loss:
                 hold.callbacks.clear()
-            if hold.renewal.phase is not Phase.IDLE:
+            if hold not in self._holds and hold.renewal.phase is not Phase.IDLE:
                 # A lost lock has left the keeper, but the service may still have its grant. So it
                 # comes back until it is released, and a shutdown waits for that.
                 self._add(hold, at)
@@ -280,7 +280,7 @@ class Keeper:
         are released concurrently, so that an outage does not cost one timeout for each.
         """
         if len(holds) > 1:
-            others = CleanUps(self.clean_ups.spawn)
+            others = CleanUps(self.clean_ups)
             for hold in holds[1:]:
                 others.spawn(self.release(hold, headers))
             yield from others.wait(boot() + ATTEMPT_MAX)
@@ -363,27 +363,26 @@ class Keeper:
         It drops the locks that need no more requests, sets their flags, and reports losses.
         Listeners, callbacks and log handlers run outside the mutex, because they may block.
         """
-        holds = [hold for hold in holds if hold.renewal.phase is not Phase.WORKING]
         lost = []
-        finished = []
         callbacks = []
-        with self._mutex:
-            for hold in holds:
-                if hold.renewal.phase is Phase.IDLE:
+        for hold in holds:
+            renewal = hold.renewal
+            if renewal.phase is Phase.WORKING:
+                continue
+            with self._mutex:
+                if renewal.phase is Phase.IDLE:
                     self._remove(hold)
-                if hold.renewal.is_finished:
-                    finished.append(hold)
-                if loss := hold.renewal.loss:
+                is_finished = renewal.is_finished
+                if loss := renewal.loss:
                     callbacks += [partial(callback, loss) for callback in hold.callbacks]
                     hold.callbacks.clear()
                     if not hold.is_loss_reported:
                         hold.is_loss_reported = True
                         lost.append(hold)
-        for hold in holds:
             if not hold.over.is_set:
                 hold.over.set()
-        for hold in finished:
-            hold.finished.set()
+            if is_finished:
+                hold.finished.set()
         for callback in callbacks:
             self.process.run_in_thread(callback)
         if lost:

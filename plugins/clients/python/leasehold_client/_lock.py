@@ -40,12 +40,12 @@ class BaseLock[G: BaseGuard](ABC):
     async def acquire_async(self) -> G: ...
 
     def __enter__(self) -> G:
-        self._entries.note_attempt()
+        runner = self._entries.note_attempt()
         self._refuse_reentry()
         guard = self.acquire()
         try:
             entered = guard.__enter__()
-            self._entries.add(guard)
+            self._entries.add(guard, runner)
         except BaseException as error:
             # We exit the guard directly. It may not be in `_entries` yet, so `self.__exit__` could
             # release another caller's guard.
@@ -58,12 +58,12 @@ class BaseLock[G: BaseGuard](ABC):
 
     async def __aenter__(self) -> G:
         """A loss cancels the block, which then raises LockLost."""
-        self._entries.note_attempt()
+        runner = self._entries.note_attempt()
         self._refuse_reentry()
         guard = await self.acquire_async()
         try:
             entered = await guard.__aenter__()
-            self._entries.add(guard)
+            self._entries.add(guard, runner)
         except BaseException as error:
             await guard.__aexit__(type(error), error, None)
             raise

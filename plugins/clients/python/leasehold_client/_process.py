@@ -9,6 +9,7 @@ Threads do not survive a fork, and a child that used its parent's connections co
 parent's grants. So this state is looked up by the process id, and a child gets its own.
 """
 
+import asyncio
 import atexit
 import itertools
 import os
@@ -32,7 +33,7 @@ class Process:
         # Renewals have a thread of their own, so that no number of waiters delays them.
         self.renewals = Worker("leasehold-renewals")
         self.calls = Worker("leasehold-calls")
-        self.clean_ups = CleanUps(self.calls.spawn)
+        self.clean_ups = CleanUps(self.calls)
         # We do not use the global generator. It is the application's, and has the same state in all
         # workers of uWSGI, which would then all retry at the same moments.
         self.random = random.Random()
@@ -76,8 +77,8 @@ class Process:
 class CleanUps:
     """Starts clean-ups and tracks them, so that a shutdown or an exit can wait for them."""
 
-    def __init__(self, spawn: Callable[[Steps[None]], None]) -> None:
-        self._spawn = spawn
+    def __init__(self, driver: Worker | CleanUps) -> None:
+        self._driver = driver
         self._running: set[Flag] = set()
 
     @property
@@ -85,17 +86,24 @@ class CleanUps:
         return len(self._running)
 
     def spawn(self, steps: Steps[None]) -> None:
+        self._driver.spawn(self._track(steps))
+
+    def run_async[T](self, steps: Steps[T]) -> asyncio.Future[T]:
+        return self._driver.run_async(self._track(steps))
+
+    def _track[T](self, steps: Steps[T]) -> Steps[T]:
+        """The steps count as running from now on, and not only once the driver has started them."""
         ended = Flag()
 
-        def tracked() -> Steps[None]:
+        def tracked() -> Steps[T]:
             try:
-                yield from steps
+                return (yield from steps)
             finally:
                 self._running.discard(ended)
                 ended.set()
 
         self._running.add(ended)
-        self._spawn(tracked())
+        return tracked()
 
     def wait(self, deadline: float) -> Steps[bool]:
         """Waits for the clean-ups that are running now. Returns whether all ended in time."""

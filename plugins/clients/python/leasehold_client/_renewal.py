@@ -8,8 +8,8 @@ grant.
 The work must never rely on a grant that the service may have ended. Each response gives a
 *validity*, the time for which the grant is certain to last. We count that time from when the
 request was sent, because we cannot know when the service answered, and on whichever of the boot
-clock and the wall clock has run further. `remaining` first calls `advance`, so after a pause of the
-process its result does not depend on a timer that has yet to fire. A lost lock stays lost even if a
+clock and the wall clock has run further. `remaining` declares a loss itself, so after a pause of
+the process it does not depend on a timer that has yet to fire. A lost lock stays lost even if a
 renewal succeeds later, because the work may already have been told to stop.
 
 The lock also counts as lost after the application's option `max_hold`. Times are seconds. See also
@@ -123,8 +123,10 @@ class Renewal:
 
     def remaining(self, at: Instant) -> float:
         """How long the work may rely on the lock."""
+        if self.phase is Phase.WORKING and (left := self.until_transition(at)) > 0:
+            return left
         self.advance(at)
-        return self.until_transition(at) if self.phase is Phase.WORKING else 0
+        return 0
 
     def advance(self, at: Instant) -> None:
         """Declares the lock lost if `max_hold` or the validity has run out. Nothing undoes that."""

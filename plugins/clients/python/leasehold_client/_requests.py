@@ -13,14 +13,14 @@ import base64
 import os
 import re
 import time
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from datetime import UTC, datetime
 from typing import ClassVar, Literal, NamedTuple
 from urllib.parse import quote
 
-from ._clock import Instant, boot, now
+from ._clock import Instant, boot, wall
 from ._errors import Json, LeaseholdError
 
 PROBLEM_PREFIX = "urn:leasehold:problem:"
@@ -52,7 +52,7 @@ class GrantId(NamedTuple):
     token: int
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Validity:
     """A grant is certain to be ours for `duration` seconds from when its request was `sent`."""
 
@@ -60,7 +60,7 @@ class Validity:
     duration: float
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Grant:
     id: GrantId
     shared: bool
@@ -99,7 +99,7 @@ class Job(NamedTuple):
         return body
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class LockOptions:
     """The checked arguments of `Client.lock`, which explains them."""
 
@@ -119,7 +119,7 @@ class LockOptions:
         return "shared" if self.shared else "exclusive"
 
 
-class Request[T](ABC):
+class Request[T]:
     """One kind of request to the service. `T` is the result of a successful one."""
 
     method: ClassVar[str] = "POST"
@@ -182,7 +182,7 @@ class Acquire(Request[Grant]):
     request_id: str = field(default_factory=new_request_id)
     #: When a job's run was due, on the wall clock. Every attempt sends the same time, by which the
     #: service recognises a delayed request for a run that another machine has made meanwhile.
-    due_at: float = field(default_factory=lambda: now().wall)
+    due_at: float = field(default_factory=wall)
     #: Whether the last `body()` asked for a part of the wait that is not the last. The service then
     #: keeps our place in the queue after it has answered `wait_timeout`.
     keeps_place: bool = False

@@ -24,7 +24,6 @@ from ._process import CLEAN_UP_WAIT, Process
 from ._requests import Acquire, GrantId, LockOptions, Release, Request, make_problem
 from ._steps import Flag, Steps, Wait, run_blocking
 from ._transport import Service
-from ._worker import run_async
 
 # An acquire lists the locks that its caller holds, so that the service can detect a deadlock. The
 # service accepts at most this many.
@@ -65,7 +64,7 @@ class Runtime:
         self, options: LockOptions, holding: Sequence[Guard], needed: Sequence[Guard] = ()
     ) -> Guard:
         with self._acquiring(options, holding, needed) as acquisition:
-            return self._new_guard(await run_async(acquisition.run(), self.process.calls.spawn))
+            return self._new_guard(await self.process.calls.run_async(acquisition.run()))
 
     def _new_guard(self, hold: Hold) -> Guard:
         """Raises LockLost for a job that is lost already, so that `_acquiring` withdraws it.
@@ -137,7 +136,7 @@ class Runtime:
     async def read_async[T](self, request: Request[T]) -> T:
         call = self._new_call()
         try:
-            return await run_async(self._read(request, call), self.process.calls.spawn)
+            return await self.process.calls.run_async(self._read(request, call))
         finally:
             call.abort()
 
@@ -151,7 +150,7 @@ class Runtime:
             # inside the `async with` block of this very lock, which `_releasing` has just caused to
             # be cancelled.
             steps = self._read(Release(grant), self._new_call())
-            return await run_async(steps, self.keeper.clean_ups.spawn)
+            return await self.keeper.clean_ups.run_async(steps)
 
     @contextlib.contextmanager
     def _releasing(self, grant: GrantId) -> Iterator[None]:

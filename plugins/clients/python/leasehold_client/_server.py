@@ -25,8 +25,8 @@ from collections.abc import Callable, Sequence
 
 from ._call import Call
 from ._clock import boot
-from ._connection import Address, Connection, NetworkError, Response, TimedOut, encode_request
-from ._headers import ExtraHeaders, Headers
+from ._connection import Address, Connection, NetworkError, Response, TimedOut, header_lines
+from ._headers import ExtraHeaders
 from ._log import log
 from ._process import Process
 from ._resolver import Resolver
@@ -89,8 +89,13 @@ class Server:
         self._heard_at: float | None = None
         # The start of the present silence: the last answer, or the start of the open attempts.
         self._silent_since = -math.inf
-        # A client that only waits for a lock does nothing but probe, so we encode the request once.
-        self._usual_probe = self.encode("GET", "/livez", headers.fixed)
+        # What precedes the path in each request, and the headers that each has. For plain HTTP
+        # through a proxy, a request names the absolute URL.
+        self._before_path = url.path
+        self._lines = f"Host: {url.host_header}\r\nUser-Agent: leasehold-python\r\n"
+        if proxy and not self._tls:
+            self._before_path = str(url)
+            self._lines += header_lines(proxy.headers)
         # Whether `_ask_who_leads` has a request open at this server.
         self._is_asked = False
         # Whether `_probe_while_quiet` is running for this server.
@@ -100,12 +105,11 @@ class Server:
     def __str__(self) -> str:
         return f"{self.url} through the proxy {self._proxy.url}" if self._proxy else str(self.url)
 
-    def encode(self, method: str, path: str, headers: Headers, body: bytes = b"") -> bytes:
-        """Encodes a request. For plain HTTP through a proxy, the target is the absolute URL."""
-        headers = {"Host": self.url.host_header, "User-Agent": "leasehold-python", **headers}
-        if self._proxy and not self._tls:
-            return encode_request(method, f"{self.url}{path}", headers | self._proxy.headers, body)
-        return encode_request(method, self.url.path + path, headers, body)
+    def encode(self, method: str, path: str, lines: str, body: bytes = b"") -> bytes:
+        """Encodes a request. `lines` has its own headers, in the form of `header_lines`."""
+        length = f"Content-Length: {len(body)}\r\n" if body else ""
+        head = f"{method} {self._before_path}{path} HTTP/1.1\r\n{self._lines}{lines}{length}\r\n"
+        return head.encode("ascii") + body
 
     def take_idle(self, for_a_wait: bool = False) -> Connection | None:
         """Takes a connection from the pool, or returns None.
@@ -170,8 +174,9 @@ class Server:
 
     def _open_tunnel(self, connection: Connection, proxy: Proxy, timeout: float) -> Steps[None]:
         authority = self.url.authority
-        request = encode_request("CONNECT", authority, {"Host": authority, **proxy.headers})
-        response = yield from connection.open_tunnel(request, timeout)
+        lines = header_lines({"Host": authority, **proxy.headers})
+        request = f"CONNECT {authority} HTTP/1.1\r\n{lines}\r\n".encode("ascii")
+        response = yield from connection.exchange(request, timeout, is_connect=True)
         if response.status >= 300:
             raise TunnelRefused(response)
 
@@ -237,11 +242,13 @@ class Server:
                 if boot() >= ask_at:
                     ask_at = boot() + ASK_EVERY
                     self._process.calls.spawn_urgent(self._ask_who_leads(next(in_turn), move))
-                yield Wait(min(wait.deadline, ask_at), wait.flags, wait.sock, wait.for_writing)
+                yield Wait(
+                    min(wait.deadline, ask_at), wait.flags, wait.descriptor, wait.for_writing
+                )
 
     def _probe(self) -> Steps[None]:
         """Probes once. At a timeout, it hangs up the attempts that wait for a lock."""
-        if isinstance((yield from self._get_livez(Connection.ping)), TimedOut):
+        if isinstance((yield from self._get_livez()), TimedOut):
             for call, waits in self._attempts.copy().items():
                 if waits:
                     call.hang_up()
@@ -255,7 +262,7 @@ class Server:
         if other._is_asked or not self._is_quiet():
             return
         other._is_asked = True
-        answer = yield from other._get_livez(Connection.exchange)
+        answer = yield from other._get_livez()
         other._is_asked = False
         age = answer.headers.get(LEADER_AGE, "") if isinstance(answer, Response) else ""
         unheard_for = min(boot() - (self._heard_at or self._silent_since), ATTEMPT_MAX)
@@ -264,20 +271,15 @@ class Server:
             for call in self._attempts.copy():
                 call.hang_up()
 
-    def _get_livez(
-        self, send: Callable[[Connection, bytes, float], Steps[Response]]
-    ) -> Steps[Response | NetworkError]:
+    def _get_livez(self) -> Steps[Response | NetworkError]:
         """Requests `/livez`, and returns the response or the error. Any status counts as alive."""
         # The probe needs the application's headers. A gateway would refuse it without its key, and
         # we would take that refusal for a sign that the server is alive.
-        headers = self._headers.for_caller_or_none()
-        probe = self._usual_probe
-        if headers != self._headers.fixed:
-            probe = self.encode("GET", "/livez", headers)
+        probe = self.encode("GET", "/livez", header_lines(self._headers.for_caller_or_none()))
         connection = self.take_idle()
         try:
             connection = connection or (yield from self.dial(Call(), PROBE))
-            response = yield from send(connection, probe, PROBE)
+            response = yield from connection.exchange(probe, PROBE)
         except NetworkError as error:
             if connection:
                 connection.close()

@@ -42,7 +42,7 @@ def unless_blank[T](value: T) -> T | None:
 def seconds(name: str, value: object, least: float = 0.001) -> float:
     """Converts the duration argument called `name` to seconds, or raises ValueError."""
     number = value.total_seconds() if isinstance(value, timedelta) else value
-    if not (isinstance(number, int | float) and number >= least):
+    if not (isinstance(number, (int, float)) and number >= least):
         raise ValueError(f"{name}={value!r} must be a number of seconds, at least {least}")
     return min(number, FOREVER)
 

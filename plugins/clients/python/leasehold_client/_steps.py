@@ -8,10 +8,10 @@ asyncio callers. The generator is not told why it was resumed, so it checks its 
 
 import os
 import select
-import socket
 import threading
 from collections.abc import Callable, Generator, Sequence
-from typing import NamedTuple
+from dataclasses import dataclass
+from typing import Any
 
 from ._clock import boot
 from ._errors import Unavailable
@@ -80,22 +80,24 @@ class Waker:
         self._lock.acquire(timeout=_time_until(deadline))
 
 
-class Wait(NamedTuple):
+@dataclass(slots=True)
+class Wait:
     """Asks the driver to wait for one of the flags, or for the socket, until the deadline at most.
 
-    A wait has flags or a socket, but not both. The deadline is in seconds on the clock `boot`.
+    A wait has flags or a socket's descriptor, but not both. The deadline is on the clock `boot`.
     """
 
     deadline: float
     flags: tuple[Flag, ...] = ()
-    sock: socket.socket | None = None
+    descriptor: int | None = None
     for_writing: bool = False
 
     def is_over(self, at: float) -> bool:
         """Whether the deadline has come or a flag is set. It does not look at the socket."""
-        if at >= self.deadline:
-            return True
-        return bool(self.flags) and any(flag.is_set for flag in self.flags)
+        for flag in self.flags:
+            if flag.is_set:
+                return True
+        return at >= self.deadline
 
 
 type Steps[T] = Generator[Wait, None, T]
@@ -130,7 +132,7 @@ def run_blocking[T](steps: Steps[T]) -> T:
 
 def block(wait: Wait) -> None:
     """Blocks the calling thread for one wait."""
-    if wait.sock is not None:
+    if wait.descriptor is not None:
         poll([wait], wait.deadline)
         return
     waker = Waker()
@@ -156,8 +158,8 @@ def poll(waits: Sequence[Wait], deadline: float) -> set[int]:
         return _select(waits, _time_until(deadline))
     poller = select.poll()
     for wait in waits:
-        if wait.sock is not None:
-            poller.register(wait.sock, select.POLLOUT if wait.for_writing else select.POLLIN)
+        if wait.descriptor is not None:
+            poller.register(wait.descriptor, select.POLLOUT if wait.for_writing else select.POLLIN)
     return {descriptor for descriptor, _ in poller.poll(_time_until(deadline) * 1000)}
 
 
@@ -166,9 +168,9 @@ def _select(waits: Sequence[Wait], timeout: float) -> set[int]:
         timeout = min(timeout, SELECT_GROUP_TIMEOUT)
     ready: set[int] = set()
     for start in range(0, len(waits), SELECT_SOCKETS_MAX):
-        group = waits[start : start + SELECT_SOCKETS_MAX]
-        readers = [wait.sock.fileno() for wait in group if wait.sock and not wait.for_writing]
-        writers = [wait.sock.fileno() for wait in group if wait.sock and wait.for_writing]
+        group: Sequence[Any] = waits[start : start + SELECT_SOCKETS_MAX]
+        readers = [wait.descriptor for wait in group if not wait.for_writing]
+        writers = [wait.descriptor for wait in group if wait.for_writing]
         # Windows reports a failed connect in the third list.
         ready.update(*select.select(readers, writers, writers, timeout))
     return ready

@@ -26,11 +26,11 @@ import json
 import math
 import re
 from collections.abc import Callable
-from typing import NamedTuple, Protocol, cast
+from typing import Protocol, cast
 
 from ._call import Call
 from ._clock import Instant, boot, now
-from ._connection import Connection, NetworkError, Response, TimedOut
+from ._connection import Connection, NetworkError, Response, TimedOut, header_lines
 from ._errors import NOT_FREE, POLICY_FAILED, Json, LeaseholdError, Unavailable, refusal
 from ._headers import ExtraHeaders
 from ._log import log
@@ -68,6 +68,7 @@ OTHER_SERVER = {"no_leader", "outcome_unknown", "shutting_down", "not_ready", "s
 UNLISTED_ROUTE = (403, 404, 405)
 # With this option, `json.dumps` would create a new encoder for each request.
 ENCODER = json.JSONEncoder(ensure_ascii=False)
+DECODER = json.JSONDecoder()
 
 #: Called at an attempt's timeout, and regularly afterwards, with the error that the attempt would
 #: raise. Returns whether to keep waiting for the response.
@@ -111,7 +112,8 @@ class ProxyLoginRefused(LastingFailure):
     """The proxy has answered 407, so the request has not reached the service."""
 
 
-class Exchange(NamedTuple):
+@dataclasses.dataclass(slots=True, repr=False)
+class Exchange:
     """A response, with what we need to know about the request that it should answer."""
 
     correlation_id: str
@@ -122,7 +124,8 @@ class Exchange(NamedTuple):
     answer: object = None
 
 
-class MadeAttempt(NamedTuple):
+@dataclasses.dataclass(slots=True)
+class MadeAttempt:
     """The outcome of a call's first attempt, which the combiner has sent in a batch."""
 
     server: Server
@@ -252,7 +255,7 @@ class Transport:
 
     def _replay[T](self, made: MadeAttempt, request: Request[T], call: Call) -> T:
         """Returns or raises a call's outcome from a batch, as if it had been sent singly."""
-        server, outcome = made
+        server, outcome = made.server, made.outcome
         if isinstance(outcome, ServerFailure):
             # The calls of a batch share the failure. Each raises a copy, because raising writes a
             # traceback into the exception.
@@ -371,10 +374,17 @@ class Transport:
             # We tell the node how long we will really wait. For an attempt that outlasts its
             # timeout, a slow node would otherwise give up on a response that we still want.
             awaited_for = call.limit(math.inf) if call.keeps_waiting else timeout
-            timeout_ms = announced_timeout_ms(body, awaited_for)
-            headers = {**call.headers, **_headers(correlation_id, credential, timeout_ms)}
+            lines = (
+                "Accept-Encoding: identity\r\nContent-Type: application/json\r\n"
+                f"Leasehold-Correlation-Id: {correlation_id}\r\n"
+                f"Leasehold-Timeout-Ms: {announced_timeout_ms(body, awaited_for)}\r\n"
+            )
+            if credential:
+                lines += f"Authorization: Bearer {credential}\r\n"
+            if call.headers:
+                lines += header_lines(call.headers)
             text = ENCODER.encode(body) if body else ""
-            data = server.encode(request.method, request.target, headers, text.encode())
+            data = server.encode(request.method, request.target, lines, text.encode())
             # The validity of a grant counts from `sent`. We read the clock before sending, because
             # a later reading could make us rely on the lock after it has expired.
             sent = now()
@@ -493,18 +503,6 @@ def announced_timeout_ms(body: Json, timeout: float) -> int:
     return wait_ms + WAIT_MARGIN_MS if wait_ms else int(timeout * 1000)
 
 
-def _headers(correlation_id: str, credential: str, timeout_ms: int) -> dict[str, str]:
-    headers = {
-        "Accept-Encoding": "identity",
-        "Content-Type": "application/json",
-        "Leasehold-Correlation-Id": correlation_id,
-        "Leasehold-Timeout-Ms": str(timeout_ms),
-    }
-    if credential:
-        headers["Authorization"] = f"Bearer {credential}"
-    return headers
-
-
 def _decode(exchange: Exchange) -> object:
     """Decodes the response's JSON, after checking that it echoes our correlation id."""
     if exchange.answer is not None:
@@ -514,7 +512,7 @@ def _decode(exchange: Exchange) -> object:
     if echo not in (None, exchange.correlation_id):
         raise MisdirectedAnswer
     try:
-        return json.loads(exchange.response.body.decode())
+        return DECODER.decode(exchange.response.body.decode())
     except ValueError, RecursionError:
         raise ForeignAnswer from None
 

@@ -2,7 +2,8 @@
 
 A `Worker` drives many `Steps` at once. Those are generators that yield a `Wait`, for a flag, a
 socket or a deadline, wherever they would block (see `_steps.py`). In each *round*, the worker
-resumes the steps whose wait is over and starts new ones. Then it sleeps until the next wait ends.
+resumes the steps whose wait is over and starts new ones. It hands the round's results to the
+asyncio tasks that await them, and then sleeps until the next wait ends.
 
 An asyncio loop would not do. It gives up the GIL several times in each iteration, which delays
 renewals in a busy process. And under gevent, every greenlet would take it for its own running loop.
@@ -17,7 +18,9 @@ import socket
 import threading
 from collections import deque
 from collections.abc import Callable
-from concurrent.futures import Future
+from functools import partial
+from operator import attrgetter
+from typing import Any
 
 from ._clock import boot
 from ._log import log
@@ -26,6 +29,10 @@ from ._steps import Steps, Wait, Waker, poll
 # A round starts at most this many new steps, and then reads the responses that have arrived. If a
 # busy process started all acquires of a burst first, their grants would expire before it read them.
 STARTS_MAX = 256
+
+DEADLINE = attrgetter("deadline")
+
+type Result = tuple[asyncio.Future[Any], Callable[[], None]]
 
 
 class Worker:
@@ -41,6 +48,8 @@ class Worker:
         self._new: deque[Steps[None]] = deque()
         self._urgent: deque[Steps[None]] = deque()
         self._waiting: dict[Steps[None], Wait] = {}
+        # The results of this round for each asyncio loop: a future, and a function that settles it.
+        self._results: dict[asyncio.AbstractEventLoop, list[Result]] = {}
         self._waker = Waker()
         # The waker cannot interrupt a `poll` on sockets, so `_wake` then sends a byte through this
         # pair.
@@ -85,6 +94,22 @@ class Worker:
         self._urgent.append(steps)
         self._wake()
 
+    def run_async[T](self, steps: Steps[T]) -> asyncio.Future[T]:
+        """Like `spawn`, and returns a future of the running asyncio loop for the steps' result.
+
+        The steps keep running if that loop is blocked or closed, or the future is cancelled.
+        """
+        future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        self.spawn(self._keep_result(steps, future))
+        return future
+
+    def _keep_result[T](self, steps: Steps[T], future: asyncio.Future[T]) -> Steps[None]:
+        try:
+            settle = partial(future.set_result, (yield from steps))
+        except Exception as error:
+            settle = partial(future.set_exception, error)
+        self._results.setdefault(future.get_loop(), []).append((future, settle))
+
     def _wake(self) -> None:
         self._waker.wake()
         if self._is_polling and self._pair and os.getpid() == self._pid:
@@ -109,7 +134,7 @@ class Worker:
         self.rounds += 1
         at = boot()
         for steps, wait in list(self._waiting.items()):
-            if wait.is_over(at) or (wait.sock and wait.sock.fileno() in ready):
+            if wait.descriptor in ready or wait.is_over(at):
                 del self._waiting[steps]
                 for flag in wait.flags:
                     flag.forget(self._wake)
@@ -120,6 +145,12 @@ class Worker:
             self._advance(self._urgent.popleft())
         if self._new:
             self._waker.wake()
+        # Waking a loop gives up the GIL, so we do it once, and when the round's work is done.
+        while self._results:
+            loop, results = self._results.popitem()
+            # A loop that is closed has no task to wake.
+            with contextlib.suppress(RuntimeError):
+                loop.call_soon_threadsafe(_settle, results)
 
     def _advance(self, steps: Steps[None]) -> None:
         try:
@@ -136,8 +167,8 @@ class Worker:
 
     def _sleep(self) -> set[int]:
         """Sleeps until a wait ends or new steps arrive. Returns the descriptors that are ready."""
-        deadline = min((wait.deadline for wait in self._waiting.values()), default=math.inf)
-        on_sockets = [wait for wait in self._waiting.values() if wait.sock]
+        deadline = min(map(DEADLINE, self._waiting.values()), default=math.inf)
+        on_sockets = [wait for wait in self._waiting.values() if wait.descriptor is not None]
         if not on_sockets:
             self._is_parked = not self._waiting and not self._waker.is_woken()
             self._waker.wait(deadline)
@@ -150,7 +181,7 @@ class Worker:
         self._is_polling = True
         if self._waker.is_woken():
             deadline = 0
-        ready = poll([*on_sockets, Wait(deadline, sock=reader)], deadline)
+        ready = poll([*on_sockets, Wait(deadline, (), reader.fileno())], deadline)
         self._is_polling = False
         # Consume the wake, or the next sleep would end at once.
         if self._waker.is_woken():
@@ -171,20 +202,8 @@ def start_thread(function: Callable[[], object], name: str | None = None) -> Non
     contextvars.Context().run(thread.start)
 
 
-def run_async[T](steps: Steps[T], spawn: Callable[[Steps[None]], None]) -> asyncio.Future[T]:
-    """Has a worker drive the steps, through `spawn`, and returns an asyncio future for the result.
-
-    The steps keep running if the asyncio loop is blocked, or the future is cancelled.
-    """
-    outcome: Future[T] = Future()
-    outcome.set_running_or_notify_cancel()
-
-    def report() -> Steps[None]:
-        try:
-            outcome.set_result((yield from steps))
-        except Exception as error:
-            outcome.set_exception(error)
-
-    future = asyncio.wrap_future(outcome, loop=asyncio.get_running_loop())
-    spawn(report())
-    return future
+def _settle(results: list[Result]) -> None:
+    """Runs on the asyncio loop of the futures."""
+    for future, settle in results:
+        if not future.cancelled():
+            settle()

@@ -24,7 +24,6 @@ from leasehold_client import (
 )
 from leasehold_client._clock import boot
 from leasehold_client._steps import Flag, Steps, Wait
-from leasehold_client._worker import run_async
 from scripted import HOUR, TIMEOUT, Gate, Json, Rule, Scripted, Seen, altered, http, problem, reply
 
 ALONE = {"status": 307}
@@ -81,7 +80,7 @@ class Rig:
 
         async def round_trips() -> None:
             for _ in range(2):
-                await run_async(nothing(), self.client._runtime().process.calls.spawn)
+                await self.client._runtime().process.calls.run_async(nothing())
 
         asyncio.run_coroutine_threadsafe(round_trips(), self._loop).result(TIMEOUT)
 
@@ -284,6 +283,41 @@ def test_special_calls_go_alone(rig: Rig) -> None:
     assert rig.start(rig.client.release_async("other", 7)).result(TIMEOUT)
 
 
+def test_a_call_in_a_batch_keeps_its_hold_target_and_its_job(rig: Rig) -> None:
+    rig.plug()
+    futures = [
+        rig.acquire("target", hold_target=2.5),
+        rig.acquire("job", at_least=30, period="today", until_success=True, alert_after=60),
+    ]
+    rig.flush()
+    assert outcomes(futures) == [Guard, Guard]
+    target, job = rig.server.seen["combined"][0].body["operations"]
+    assert target["hold_target_ms"] == 2500
+    assert job["job"].pop("due_at")
+    assert job["job"] == {
+        "at_least_ms": 30_000,
+        "period": "today",
+        "until_success": True,
+        "alert_after_ms": 60_000,
+    }
+
+
+def test_a_release_keeps_its_outcome_in_a_batch_or_goes_alone(rig: Rig) -> None:
+    good, bad = (rig.client.lock(name, ttl=HOUR, at_least=30).acquire() for name in ("good", "bad"))
+    plain = rig.hold("plain")
+    bad.fail()
+    plain.fail()
+    rig.plug()
+    releases = [rig.start(guard.release_async()) for guard in (good, bad, plain)]
+    rig.flush()
+    assert outcomes(releases) == [type(None)] * 3
+    operations = rig.server.seen["combined"][0].body["operations"]
+    told = [(each["resource"], each["outcome"], each["at_least_ms"]) for each in operations]
+    assert told == [("good", "succeeded", 0), ("bad", "failed", 0)]
+    (alone,) = rig.server.seen["release"]
+    assert (alone.body["resource"], alone.headers["Work-Outcome"]) == ("plain", "failed")
+
+
 def test_the_option_turns_it_off(server: Scripted) -> None:
     service = Client(server.url, combine=False)._runtime()._service
     assert not isinstance(service, _combiner.Combiner)
@@ -391,7 +425,7 @@ def test_a_try_does_not_overtake_a_queued_release(rig: Rig) -> None:
     again = rig.acquire("a")
     rig.server.wait_for("release")
     assert len(rig.transport._busy["a"]) == 2
-    assert not rig.transport._busy["a"][1].call.is_in_doubt
+    assert not rig.transport._busy["a"][1].is_in_doubt
     gate.open()
     assert outcomes([release, again]) == [type(None), Guard]
 
