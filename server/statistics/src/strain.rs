@@ -35,9 +35,9 @@ impl Strain<'_> {
     }
 
     /// The newest expiry of the client that has had the most expiries. Entries that only count
-    /// events, without naming a lock or client (`is_others`), are skipped.
+    /// events, without naming a lock or client (`is_counting`), are skipped.
     fn typical_expiry(&self) -> Option<&Entry> {
-        let is_named_expiry = |entry: &&Entry| entry.event == Event::Expiry && !entry.is_others();
+        let is_named_expiry = |entry: &&Entry| entry.event == Event::Expiry && !entry.is_counting();
         let expiries = self.entries.iter().copied().filter(is_named_expiry);
         let mut counts = HashMap::new();
         for entry in expiries.clone() {

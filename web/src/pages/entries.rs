@@ -35,7 +35,7 @@ const MARGIN_MS: u64 = 120_000;
 /// Times are shown in whole seconds, so an entry that is shorter than this is shown without an end.
 const MOMENT_MS: u64 = 1_000;
 /// Events of the cluster, and concerns, belong together only if they follow each other this closely.
-const CLUSTER_CALM_MS: u64 = 15_000;
+const BRIEF_CALM_MS: u64 = 15_000;
 /// The name and the tone of a pause.
 const PAUSE: (&str, &str) = ("Paused", "info");
 
@@ -97,18 +97,18 @@ pub(super) fn is_harm(entry: &JournalEntry) -> bool {
     match entry.kind {
         Outage | Crash | Shed | StaleHolder | Expiry | Access | Timeout | Concern | GaveUp => true,
         Denial => !is_pause(entry),
-        _ => has_code(entry, Code::OutcomeUnknown),
+        _ => false,
     }
 }
 
 /// Whether the entry is about a node that has not been heard of since. The API lists that among the
 /// crashes, but nobody knows for how long the node went on running.
-pub(super) fn is_silence(entry: &JournalEntry) -> bool {
+pub(super) fn is_presumed_crash(entry: &JournalEntry) -> bool {
     entry.kind == JournalKind::Crash && entry.reason.as_deref() == Some("silent")
 }
 
-/// Whether the entry is a step in the life of the cluster.
-pub(super) fn is_step(entry: &JournalEntry) -> bool {
+/// Whether the entry is a start, a stop, a crash, or a change of the leader or the members.
+pub(super) fn is_cluster_change(entry: &JournalEntry) -> bool {
     use JournalKind::{Crash, Leader, Member, Start, Stop};
     let is_transfer = entry.reason.as_deref() == Some("transfer_leadership");
     !entry.others && (is_transfer || matches!(entry.kind, Crash | Leader | Member | Start | Stop))
@@ -117,19 +117,18 @@ pub(super) fn is_step(entry: &JournalEntry) -> bool {
 /// Whether `entry` belongs together with like events during `time`. It does unless a calm or an
 /// outage lies between them. This is the one rule by which pages fold events.
 pub(super) fn is_near(journal: &Journal, time: Range<Time>, entry: &JournalEntry) -> bool {
-    let is_brief = is_step(entry) || entry.is_unavailable() || entry.kind == JournalKind::Concern;
-    let calm_ms = if is_brief { CLUSTER_CALM_MS } else { JournalEntry::CALM_MS };
+    let is_brief =
+        is_cluster_change(entry) || entry.is_unavailable() || entry.kind == JournalKind::Concern;
+    let calm_ms = if is_brief { BRIEF_CALM_MS } else { JournalEntry::CALM_MS };
     let pause = time.end.min(entry.until)..=time.start.max(entry.at);
     pause.end().0.saturating_sub(pause.start().0) <= calm_ms
         && !journal.outage_starts.iter().any(|start| pause.contains(start))
 }
 
-/// The total length of these entries. If that is only a lower bound, it says so and is rounded
-/// down.
-pub(super) fn length<'a>(entries: impl Iterator<Item = &'a JournalEntry>) -> String {
-    let entries = Vec::from_iter(entries);
-    let ms: u64 = entries.iter().copied().map(span_ms).sum();
-    if entries.iter().any(|entry| entry.at_least) {
+/// The length of the entry. If that is only a lower bound, it says so and is rounded down.
+fn length(entry: &JournalEntry) -> String {
+    let ms = span_ms(entry);
+    if entry.at_least {
         format!("at least {}", format::duration(ms - ms % MOMENT_MS))
     } else {
         format::duration(ms)
@@ -265,7 +264,7 @@ impl EntryText for JournalEntry {
             JournalKind::Outage => "No leader".to_owned(),
             JournalKind::Start => format!("Node {node} started"),
             JournalKind::Stop => format!("Node {node} shut down"),
-            JournalKind::Crash if is_silence(self) => {
+            JournalKind::Crash if is_presumed_crash(self) => {
                 format!("Node {node} went silent, and has not come back")
             }
             JournalKind::Crash => format!("Node {node} crashed"),
@@ -293,7 +292,7 @@ impl EntryText for JournalEntry {
 
     fn extent(&self) -> String {
         let times = format::count(self.count, "time");
-        let lasted = length([self].into_iter());
+        let lasted = length(self);
         match (self.count, self.end()) {
             (..=1, None) => String::new(),
             // A concern can stay for minutes after the last of the failures that it reports.
@@ -322,7 +321,7 @@ impl EntryText for JournalEntry {
             JournalKind::Outage if self.detail.is_none() => {
                 Some("Nothing was granted, renewed or released")
             }
-            JournalKind::Crash if is_silence(self) => {
+            JournalKind::Crash if is_presumed_crash(self) => {
                 Some("It may have crashed, shut down or been cut off")
             }
             // Members ask each other every 2 s, and wait 1 s for the response.
@@ -332,14 +331,16 @@ impl EntryText for JournalEntry {
             JournalKind::Concern
                 if LINGERING.iter().any(|it| self.reason.as_deref() == Some(it)) =>
             {
-                Some("As last reported. The failures that it counts may lie before this time")
+                Some(
+                    "As reported at the end of this time. The failures that it counts may be older than its start",
+                )
             }
             JournalKind::Concern => self.has_changing_text().then_some("As last reported"),
             JournalKind::GaveUp if self.reason.as_deref() == Some("disconnected") => Some(
                 "Its connection to the leader ended, at either side. The queue may have kept its place for some seconds more",
             ),
             JournalKind::Expiry if self.held_in_outage => {
-                Some("That time includes an outage, which extends every lease")
+                Some("It was held during an outage, which extends every lease")
             }
             // The messages of several pauses differ in the time that is left.
             _ if is_pause(self) && self.count > 1 => None,

@@ -8,7 +8,7 @@
 //! its rows agree.
 
 use super::audit;
-use super::entries::{self, EntryText, is_pause, is_step};
+use super::entries::{self, EntryText, is_cluster_change, is_pause};
 use super::prelude::*;
 use api::{Code, Journal, JournalEntry, JournalKind, Time};
 use std::cmp::Reverse;
@@ -17,7 +17,7 @@ use std::ops::Range;
 
 /// The nodes notice the loss of a leader up to this late, so an outage's times can be that wrong.
 const NOTICED_MS: u64 = 3_000;
-/// The most names that a line lists. It lists up to twice as many steps of the cluster.
+/// The most names that a line lists. It lists up to twice as many changes of the cluster.
 const NAMES_SHOWN: usize = 3;
 
 /// What the rows of an incident have in common.
@@ -25,7 +25,7 @@ const NAMES_SHOWN: usize = 3;
 enum Topic<'a> {
     /// One outage, or one row that counts events which lie far apart. No row joins it by its topic.
     Alone,
-    /// The steps of the cluster, silent members, and the requests that found no leader.
+    /// The starts, stops and other changes of the cluster, silent members, and the requests that found no leader.
     Cluster,
     /// The pauses of one binding.
     Pause(Option<&'a str>),
@@ -37,7 +37,8 @@ pub(super) struct Incident<'a> {
     topic: Topic<'a>,
     /// Oldest first.
     pub(super) rows: Vec<JournalEntry>,
-    pub(super) time: Range<Time>,
+    /// The time of all rows. The line shows less of it: see [`Self::shown_times`].
+    pub(super) reach: Range<Time>,
 }
 
 /// Groups the rows, and returns the incidents that have hurt somebody and the routine ones. In both
@@ -55,12 +56,12 @@ pub(super) fn of<'a>(
         let is_continued = |it: &&mut Incident<'_>| {
             it.topic == topic
                 && topic != Topic::Alone
-                && entries::is_near(journal, it.time.clone(), row)
+                && entries::is_near(journal, it.reach.clone(), row)
         };
         if let Some(index) = outage_of(row, &outages).filter(|_| topic == Topic::Cluster) {
             incidents[index].rows.push(row.clone());
         } else if let Some(incident) = incidents.iter_mut().rfind(is_continued) {
-            incident.time.end = incident.time.end.max(end_of(row));
+            incident.reach.end = incident.reach.end.max(end_of(row));
             incident.rows.push(row.clone());
         } else {
             incidents.push(Incident::new(topic, row));
@@ -69,17 +70,21 @@ pub(super) fn of<'a>(
     for incident in &mut incidents {
         incident.rows.sort_by_key(|row| (row.at, row.kind == JournalKind::Outage));
     }
-    incidents.sort_by_cached_key(|incident| Reverse(incident.times().0));
+    incidents.sort_by_cached_key(|incident| Reverse(incident.shown_times().0));
     incidents.into_iter().partition(Incident::is_trouble)
 }
 
 /// The index of the outage during which the row's events happened.
 fn outage_of(row: &JournalEntry, outages: &[&JournalEntry]) -> Option<usize> {
-    // The row must lie within the outage. Of a crash, any one moment between its bounds will do.
-    let is_crash = row.kind == JournalKind::Crash;
-    let (start, end) = if is_crash { (row.until, row.at) } else { (row.at, end_of(row)) };
+    // The row must lie within the outage. A crash is one moment between `at` and `until`, so it may
+    // have begun as late as `until`, and ended as early as `at`.
+    let (latest_start, earliest_end) = match row.kind {
+        JournalKind::Crash => (row.until, row.at),
+        _ => (row.at, end_of(row)),
+    };
     let beyond_ms = |outage: &&JournalEntry| {
-        outage.at.0.saturating_sub(start.0).max(end.0.saturating_sub(outage.until.0))
+        let before_ms = outage.at.0.saturating_sub(latest_start.0);
+        before_ms.max(earliest_end.0.saturating_sub(outage.until.0))
     };
     let (beyond_ms, index) = outages.iter().map(beyond_ms).zip(0..).min()?;
     (beyond_ms <= NOTICED_MS).then_some(index)
@@ -89,7 +94,9 @@ fn topic(row: &JournalEntry) -> Topic<'_> {
     use JournalKind::{Action, Concern, Refusal, StaleHolder};
     match row.kind {
         _ if row.scattered => Topic::Alone,
-        _ if is_step(row) || row.is_unavailable() || is_unreachable(row) => Topic::Cluster,
+        _ if is_cluster_change(row) || row.is_unavailable() || is_unanswering_member(row) => {
+            Topic::Cluster
+        }
         _ if is_pause(row) => Topic::Pause(row.binding.as_deref()),
         // A late call is on record twice: as a refusal, and as the act of a stale holder.
         _ if entries::has_code(row, Code::GrantEnded) => {
@@ -102,10 +109,10 @@ fn topic(row: &JournalEntry) -> Topic<'_> {
 
 /// A member may stay silent for hours, so only the start of its silence draws other rows to it.
 fn end_of(row: &JournalEntry) -> Time {
-    if is_unreachable(row) { row.at } else { row.until }
+    if is_unanswering_member(row) { row.at } else { row.until }
 }
 
-fn is_unreachable(row: &JournalEntry) -> bool {
+fn is_unanswering_member(row: &JournalEntry) -> bool {
     row.reason.as_deref() == Some("members_unreachable")
 }
 
@@ -120,33 +127,36 @@ fn shared<'a, T: PartialEq>(
 
 impl<'a> Incident<'a> {
     fn new(topic: Topic<'a>, row: &JournalEntry) -> Self {
-        Self { topic, rows: vec![row.clone()], time: row.at..end_of(row) }
+        Self { topic, rows: vec![row.clone()], reach: row.at..end_of(row) }
     }
 
     /// The worst row, which gives the incident its name.
     pub(super) fn worst(&self) -> &JournalEntry {
-        self.own_rows()
+        self.naming_rows()
             .min_by_key(|row| (row.kind.rank(), Reverse((row.waited_ms, row.count))))
             .expect("an incident begins with a row")
     }
 
-    /// The rows that may name the incident. Beside a step of the cluster, a failed request does not,
-    /// and neither does the silence of a member that was stopped or has crashed.
-    fn own_rows(&self) -> impl Iterator<Item = &JournalEntry> {
-        self.rows.iter().filter(|row| {
-            let mut steps = self.rows.iter().filter(|it| is_step(it));
-            if is_unreachable(row) {
-                let is_of_node = |it: &JournalEntry| row.node.is_none_or(|id| it.node == Some(id));
-                return !steps.any(|step| step.kind != JournalKind::Leader && is_of_node(step));
-            }
-            !row.is_unavailable() || steps.next().is_none()
-        })
+    /// The rows that may name the incident.
+    fn naming_rows(&self) -> impl Iterator<Item = &JournalEntry> {
+        self.rows.iter().filter(|row| !self.is_side_effect(row))
+    }
+
+    /// Whether the row only accompanies a change of the cluster among the rows. Requests fail during
+    /// any such change, and a member does not answer around its own stop, crash or start.
+    fn is_side_effect(&self, row: &JournalEntry) -> bool {
+        let mut changes = self.rows.iter().filter(|it| is_cluster_change(it));
+        if is_unanswering_member(row) {
+            let is_of_node = |it: &JournalEntry| row.node.is_none_or(|id| it.node == Some(id));
+            return changes.any(|change| change.kind != JournalKind::Leader && is_of_node(change));
+        }
+        row.is_unavailable() && changes.next().is_some()
     }
 
     /// The rows of the same kind as the worst row. The headline describes and counts these rows.
-    fn alike(&self) -> impl Iterator<Item = &JournalEntry> {
+    fn headline_rows(&self) -> impl Iterator<Item = &JournalEntry> {
         let kind = self.worst().kind;
-        self.own_rows().filter(move |row| row.kind == kind)
+        self.naming_rows().filter(move |row| row.kind == kind)
     }
 
     /// Whether it has hurt a client or a node. Waits and orderly changes are routine.
@@ -157,8 +167,8 @@ impl<'a> Incident<'a> {
     /// What happened, in one line.
     pub(super) fn headline(&self) -> String {
         let worst = self.worst();
-        let total = self.alike().map(|row| row.count).sum();
-        let by_binding = shared(self.alike(), |row| row.binding.as_ref()).flatten();
+        let total = self.headline_rows().map(|row| row.count).sum();
+        let by_binding = shared(self.headline_rows(), |row| row.binding.as_ref()).flatten();
         let by_binding = by_binding.map(|name| format!(" by `{name}`")).unwrap_or_default();
         let count = |noun| format::count(total, noun);
         let longest = format::duration(worst.waited_ms.unwrap_or_default());
@@ -183,10 +193,12 @@ impl<'a> Incident<'a> {
             JournalKind::Wait => format!("{}, up to {longest}", count("long wait")),
             JournalKind::Timeout => format!("{} timed out", count("wait")),
             // A concern is not counted, because every change of leader gives it a new row.
-            JournalKind::Concern => self.alike().last().map(EntryText::summary).unwrap_or_default(),
+            JournalKind::Concern => {
+                self.headline_rows().last().map(EntryText::summary).unwrap_or_default()
+            }
             _ if total > 1 => {
                 // An action with a `result` has not taken effect.
-                let has_failure = self.alike().any(|row| row.result.is_some());
+                let has_failure = self.headline_rows().any(|row| row.result.is_some());
                 format!(
                     "{}, {}",
                     self.subject(),
@@ -202,9 +214,9 @@ impl<'a> Incident<'a> {
     fn subject(&self) -> String {
         use JournalKind::{Action, Binding, Member};
         let worst = self.worst();
-        let action = shared(self.alike(), |row| row.reason.as_deref()).flatten();
+        let action = shared(self.headline_rows(), |row| row.reason.as_deref()).flatten();
         let action = action.filter(|_| matches!(worst.kind, Action | Binding | Member));
-        let words = shared(self.alike(), EntryText::summary)
+        let words = shared(self.headline_rows(), EntryText::summary)
             .or(action.map(audit::action_label))
             .unwrap_or_else(|| entries::plural(worst).to_owned());
         match self.topic {
@@ -213,36 +225,48 @@ impl<'a> Incident<'a> {
         }
     }
 
-    /// The text below the headline: the steps of the cluster by time, or else the explanation that
+    /// The text below the headline: the changes of the cluster by time, or else the explanation that
     /// the rows share.
     pub(super) fn story(&self) -> String {
-        let is_told = |row: &&JournalEntry| is_step(row) && row.summary() != self.headline();
-        let mut steps = Vec::from_iter(self.rows.iter().filter(is_told).map(EntryText::summary));
-        if steps.is_empty() {
-            return shared(self.alike(), EntryText::words).flatten().unwrap_or_default().to_owned();
+        let is_told =
+            |row: &&JournalEntry| is_cluster_change(row) && row.summary() != self.headline();
+        let mut changes = Vec::from_iter(self.rows.iter().filter(is_told).map(EntryText::summary));
+        if changes.is_empty() {
+            return shared(self.headline_rows(), EntryText::words)
+                .flatten()
+                .unwrap_or_default()
+                .to_owned();
         }
-        if steps.len() > 2 * NAMES_SHOWN {
-            steps.splice(NAMES_SHOWN..steps.len() - NAMES_SHOWN, ["…".to_owned()]);
+        if changes.len() > 2 * NAMES_SHOWN {
+            changes.splice(NAMES_SHOWN..changes.len() - NAMES_SHOWN, ["…".to_owned()]);
         }
-        // A freeze has no row of its own.
-        let mut frozen = self.worst().nodes.clone();
-        frozen.retain(|node| node.cause == api::AbsenceCause::Freeze);
-        let frozen = api::AbsentNode::describe(&frozen).unwrap_or_default();
-        format!("{frozen} {}", steps.join(", ")).trim_start().to_owned()
+        // A node may have gone long before the outage, and then has no row in it.
+        let absent = api::AbsentNode::describe(&self.worst().nodes).unwrap_or_default();
+        format!("{absent} {}", changes.join(", ")).trim_start().to_owned()
+    }
+
+    /// Whether a crash may have lost some of the events that the headline counts.
+    pub(super) fn may_lack_events(&self, journal: &Journal) -> bool {
+        let is_near = |gap: &api::JournalGap| {
+            gap.from.0 <= self.reach.end.0 + NOTICED_MS
+                && self.reach.start.0 <= gap.to.0 + NOTICED_MS
+        };
+        let is_counted = matches!(self.topic, Topic::Like(kind, _) if kind != JournalKind::Concern);
+        is_counted && journal.gaps.iter().any(is_near)
     }
 
     /// Whether the incident reaches beyond the period of `journal`, so that it may lack rows.
     fn is_cut(&self, journal: &Journal) -> bool {
-        self.time.start < journal.from || journal.to < self.time.end
+        self.reach.start < journal.from || journal.to < self.reach.end
     }
 
-    /// Who was hit: a few clients, or everybody.
+    /// Who was hit: nobody on record, a few clients, or everybody.
     pub(super) fn who(&self, journal: &Journal) -> String {
         match self.worst() {
             worst if worst.is_unconfirmed() => "The clients of this node".to_owned(),
             worst if worst.kind == JournalKind::Outage => "Every client".to_owned(),
             worst if worst.kind == JournalKind::Crash && !worst.others && !self.is_cut(journal) => {
-                "No outage on record".to_owned()
+                "No outage at that time".to_owned()
             }
             _ if self.topic == Topic::Cluster => String::new(),
             _ => self.names(|row| {
@@ -287,19 +311,19 @@ impl<'a> Incident<'a> {
     }
 
     /// The start and the end that the line shows. A line about the cluster has those of the rows
-    /// that name it, without the steps before and after.
+    /// that name it, without the changes before and after.
     ///
     /// A crash has no end, and the page writes "or later". Its two times only bound its moment, and
     /// a range would read as the time for which the node was down.
-    pub(super) fn times(&self) -> (Time, Option<Time>) {
-        let from = self.alike().map(|row| row.at).min().unwrap_or(self.time.start);
+    pub(super) fn shown_times(&self) -> (Time, Option<Time>) {
+        let from = self.headline_rows().map(|row| row.at).min().unwrap_or(self.reach.start);
         let is_vague = self.worst().kind == JournalKind::Crash && !self.worst().others;
-        (from, self.alike().map(|row| row.until).max().filter(|_| !is_vague))
+        (from, self.headline_rows().map(|row| row.until).max().filter(|_| !is_vague))
     }
 
     /// Whether the line is about a concern that may have lasted longer than the line's times.
     pub(super) fn may_be_longer(&self) -> bool {
-        self.alike().any(|row| row.kind == JournalKind::Concern && row.at_least)
+        self.headline_rows().any(|row| row.kind == JournalKind::Concern && row.at_least)
     }
 
     /// Identifies the incident across refreshes of the page. It does not change when later rows

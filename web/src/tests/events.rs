@@ -160,7 +160,7 @@ fn the_line_of_a_concern_does_not_end_at_the_border_of_the_period() {
 fn the_time_of_a_concern_does_not_pass_for_the_time_of_its_cause() {
     assert!(journal_with(JournalKind::Concern, 1).contains("<b>reported for 55 s"));
     let denials = entry(JournalKind::Concern, 10, &json!({"reason": "policy_denies"}));
-    assert!(incident_lines(&journal_of(vec![denials]))[0].contains("may lie before this time"));
+    assert!(incident_lines(&journal_of(vec![denials]))[0].contains("may be older than its start"));
 }
 
 #[test]
@@ -192,7 +192,7 @@ fn a_concern_does_not_claim_its_last_figure_for_its_whole_time() {
         let fields = json!({"reason": reason, "detail": detail, "until": Time(50_000)});
         incident_lines(&journal_of(vec![entry(JournalKind::Concern, 10, &fields)])).concat()
     };
-    assert!(line_of("expiries", "40 grants have expired.").contains("As last reported"));
+    assert!(line_of("expiries", "40 grants have expired.").contains("As reported at the end"));
     assert!(!line_of("no_leader", "Node 1 had no leader.").contains("As last"));
 }
 
@@ -470,15 +470,26 @@ fn an_address_without_its_subject_leads_to_the_list() {
 }
 
 #[test]
-fn the_line_of_an_outage_names_its_frozen_nodes_and_cuts_a_long_story() {
+fn the_line_of_an_outage_names_its_absent_nodes_and_cuts_a_long_story() {
     let nodes = json!([{"cause": "crash", "node": 4}, {"cause": "freeze", "node": 1}]);
     let outage = json!({"until": Time(20_000), "nodes": nodes});
     let start = |id| entry(JournalKind::Start, id, &json!({"node": id}));
     let mut entries = Vec::from_iter((11..20).map(start));
     entries.push(entry(JournalKind::Outage, 10, &outage));
     let line = incident_lines(&journal_of(entries)).concat();
-    assert!(line.contains(">Node 1 froze. Node 11 started, Node 12"), "{line}");
+    assert!(line.contains(">Node 4 crashed. Node 1 froze. Node 11 started, Node 12"), "{line}");
     assert!(line.contains("Node 13 started, …, Node 17 started"), "{line}");
+}
+
+#[test]
+fn a_count_beside_a_lost_record_says_that_it_may_be_too_low() {
+    let mut journal = Journal::new(Time(0), Time(60_000), Time(0));
+    journal.entries = vec![entry(JournalKind::Denial, 10, &json!({"count": 80}))];
+    for (from_ms, is_hedged) in [(11_000, true), (40_000, false)] {
+        journal.gaps = vec![JournalGap::new(Time(from_ms), Time(from_ms + 8_000))];
+        let line = incident_lines(&page_of(&journal)).concat();
+        assert_eq!(line.contains("There may have been more"), is_hedged, "{line}");
+    }
 }
 
 #[test]

@@ -110,7 +110,7 @@ fn sentence(streak: &Streak, things: &str, fate: &str) -> String {
     let whose = match streak.unit {
         Unit::Lock => format!("for `{resource}`"),
         Unit::Client => format!("of `{client}` in the domain `{domain}`"),
-        Unit::Job => format!("of a job in the domain `{domain}`"),
+        Unit::Job => format!("with similar names in the domain `{domain}`"),
         Unit::Domain => format!("in the domain `{domain}`"),
     };
     let latest = match streak.unit {

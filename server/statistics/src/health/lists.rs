@@ -3,7 +3,7 @@
 //! load).
 //!
 //! In a flood the journal counts some refusals without their names, in entries for which
-//! `Entry::is_others` is true. Those add to the totals, but may be missing from the lists.
+//! `Entry::is_counting` is true. Those add to the totals, but may be missing from the lists.
 
 use crate::journal::entry::Entry;
 use leasehold_wire::api::{Code, DeniedClient, HealthReport, JournalKind, RefusedLock, ShedDomain};
@@ -61,7 +61,7 @@ pub(crate) fn summary(entries: &[&Entry]) -> HealthReport {
 /// A report with the totals and all three lists.
 pub(crate) fn report(entries: &[&Entry]) -> HealthReport {
     let mut report = summary(entries);
-    report.capped = entries.iter().any(|entry| entry.is_others() && is_listed(entry));
+    report.capped = entries.iter().any(|entry| entry.is_counting() && is_listed(entry));
     for (client, group) in largest_groups(entries, is_denied, client) {
         let mut row = DeniedClient::default();
         row.client_id = client.to_owned();
@@ -104,7 +104,7 @@ fn largest_groups<'a>(
     name_of: fn(&'a Entry) -> Option<&'a str>,
 ) -> Vec<(&'a str, Vec<&'a Entry>)> {
     let mut wanted: Vec<_> = entries.iter().copied().filter(|entry| is_wanted(entry)).collect();
-    wanted.sort_by_key(|entry| (entry.is_others(), Reverse(entry.until_ms)));
+    wanted.sort_by_key(|entry| (entry.is_counting(), Reverse(entry.until_ms)));
     let mut groups: BTreeMap<&str, Vec<&Entry>> = BTreeMap::new();
     for entry in wanted {
         if let Some(name) = name_of(entry) {

@@ -49,7 +49,7 @@ fn a_nightly_job_with_new_names_is_found_among_healthy_ones() {
             health.released(&lock(&format!("pay/{order}")), &client(&format!("host/9{order}")));
         }
     }
-    assert_says(&health, 3 * DAY_MS, "3 grants of a job in the domain `pay` all expired");
+    assert_says(&health, 3 * DAY_MS, "3 grants with similar names in the domain `pay` all expired");
     assert!(said(&health, 4 * DAY_MS).is_empty(), "it has stopped running");
     health.released(&lock("pay/report-3"), &client("host/3"));
     assert!(said(&health, 3 * DAY_MS).is_empty());

@@ -1,10 +1,12 @@
 //! The outages that a new leader records. All times are in seconds.
 
+use super::absence::name_silent;
 use super::coverage::Role;
 use super::testing::Member;
+use super::timeline::What;
 use super::{Filter, Period};
 use leasehold_core::Scope;
-use leasehold_wire::api::{Journal, JournalKind, Time};
+use leasehold_wire::api::{AbsenceCause, AbsentNode, Journal, JournalKind, Time};
 
 fn ms(second: u64) -> u64 {
     second * 1_000
@@ -184,4 +186,33 @@ fn a_crash_is_taken_back_if_the_rest_of_the_record_arrives() {
     node.recorder.stop(ms(12));
     node.store.unsaved().into_iter().for_each(|segment| _ = back.store.add(segment));
     assert_eq!(crashes(), 0);
+}
+
+#[test]
+fn an_outage_lasts_until_the_winner_of_the_election_serves() {
+    let nodes = [1, 2, 3].map(member);
+    nodes.iter().for_each(|node| loses_leader(node, 10));
+    nodes[1..].iter().for_each(|node| node.recorder.take_role(Role::FollowerOf(1), ms(20)));
+    assert_eq!(outages(&elect(&nodes.each_ref(), 24)), [(10, 24, true, "")]);
+}
+
+#[test]
+fn a_winner_that_never_serves_prolongs_no_outage_beyond_the_next_leader() {
+    let [one, two, three] = [1, 2, 3].map(member);
+    [&one, &two, &three].into_iter().for_each(|node| loses_leader(node, 10));
+    two.recorder.take_role(Role::FollowerOf(1), ms(20));
+    elect(&[&three, &two], 22);
+    assert_eq!(outages(&elect(&[&one, &two], 40)), [(10, 22, true, "")]);
+}
+
+#[test]
+fn a_silent_voter_is_named_only_in_the_outage_that_has_just_ended() {
+    let outage = |from, to, nodes: &[AbsentNode]| {
+        let nodes = nodes.iter().copied().collect();
+        What::Outage { at_least: true, nodes }.during(ms(from)..ms(to))
+    };
+    let mut outages = [outage(10, 20, &[]), outage(25, 30, &[])];
+    name_silent(&mut outages, &[3], ms(30));
+    let silent = AbsentNode::new(3, AbsenceCause::Silence);
+    assert_eq!(outages, [outage(10, 20, &[]), outage(25, 30, &[silent])]);
 }

@@ -54,7 +54,7 @@ impl Floods {
         let event = if is_refusal { entry.event.clone() } else { entry.event.in_general() };
         let domain = entry.domain().map(str::to_owned);
         let patterns = Some((lock.to_owned(), client.to_owned()));
-        let flood = entry.to_count(event, Group { domain, patterns, ..Group::default() });
+        let flood = entry.to_counting(event, Group { domain, patterns, ..Group::default() });
         self.places.entry(key).or_default().push(self.entries.len());
         self.entries.push(flood);
         true
@@ -109,7 +109,7 @@ impl Others {
                 let domain = domain.map(str::to_owned);
                 let group = Group { domain, is_scattered, ..Group::default() };
                 *place = Some(self.entries.len());
-                self.entries.push(entry.to_count(entry.event.in_general(), group));
+                self.entries.push(entry.to_counting(entry.event.in_general(), group));
             }
         }
     }

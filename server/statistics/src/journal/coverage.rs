@@ -232,7 +232,7 @@ impl Coverage {
     /// The event for a node that does not answer, unless it has shut down.
     pub(crate) fn silence(&self, node: u64) -> Option<ClusterEvent> {
         let last = self.last_of(node).filter(|last| !last.is_final())?;
-        Some(What::Crash { node, is_back: false }.during(last.to_ms..self.latest_end(last)))
+        Some(What::Crash { node, has_restarted: false }.during(last.to_ms..self.latest_end(last)))
     }
 
     /// The events for the earlier runs of the node of `run` that have not ended in order.
@@ -249,7 +249,7 @@ impl Coverage {
             if Some(last) == before_led && saved_ms < led_ms {
                 return Some(What::Unsaved(node).during(last.to_ms..led_ms));
             }
-            let crash = What::Crash { node, is_back: true };
+            let crash = What::Crash { node, has_restarted: true };
             (!last.is_final()).then(|| crash.during(last.to_ms..self.latest_end(last)))
         };
         earlier.iter().filter_map(event).collect()

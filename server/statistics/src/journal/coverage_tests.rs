@@ -89,7 +89,10 @@ fn a_node_that_has_led_after_the_end_of_its_record_has_not_crashed_there() {
     let ends =
         |led_ms| of(&[span(1, 0, 0, 120, Role::Leader), second]).unclean_ends(second.run, led_ms);
     assert_eq!(ends(400_000), [What::Unsaved(1).during(120_000..400_000)]);
-    assert_eq!(ends(125_000), [What::Crash { node: 1, is_back: true }.during(120_000..128_000)]);
+    assert_eq!(
+        ends(125_000),
+        [What::Crash { node: 1, has_restarted: true }.during(120_000..128_000)]
+    );
 }
 
 #[test]

@@ -33,8 +33,8 @@ pub(crate) enum Event {
     Concern { code: Word, node: Option<u64>, domain: Option<String>, binding: Option<String> },
     /// A member did not answer.
     Silence { member: u64 },
-    /// A client has used a grant after its end. `ended` has how and when that grant ended.
-    StaleUse { attempt: Word, ended: Option<(Word, u64)> },
+    /// A client has used a grant after its end.
+    StaleUse { attempt: Word, ended: Option<GrantEnd> },
     /// A grant has expired.
     Expiry,
     /// A long wait has ended with a grant.
@@ -57,6 +57,13 @@ pub(crate) enum Event {
         principal: Option<String>,
         foreign_lock: Option<ResourceName>,
     },
+}
+
+/// How and when a grant has ended.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct GrantEnd {
+    pub(crate) how: Word,
+    pub(crate) at_ms: u64,
 }
 
 /// The binding, and the policy with its version, that has refused a request.
@@ -85,9 +92,9 @@ pub(crate) struct Entry {
     pub(crate) token: Option<u64>,
     /// The explanation for people.
     pub(crate) detail: String,
-    /// When the last outage before this entry began, or 0. `Timeline::date` sets it before a fold.
+    /// When the last outage before this entry began, or 0. See `Timeline::mark_last_outage`.
     #[serde(skip)]
-    pub(crate) outage_ms: u64,
+    pub(crate) last_outage_at_ms: u64,
 }
 
 /// Whom an entry is about.
@@ -95,8 +102,8 @@ pub(crate) struct Entry {
 pub(crate) enum Names {
     /// The lock and the client, as far as they are known.
     Of { resource: Option<ResourceName>, client: Option<ClientId> },
-    /// The callers of a counting entry.
-    Others(Box<Group>),
+    /// A counting entry has only what its events have in common.
+    Counted(Box<Group>),
 }
 
 /// What is true of all events of a counting entry.
@@ -104,9 +111,9 @@ pub(crate) enum Names {
 pub(crate) struct Group {
     /// `None` if the events may be of any domain.
     pub(crate) domain: Option<String>,
-    /// Empty if the events differ in it.
+    /// The lock of all events, or empty if they have several.
     pub(crate) lock: String,
-    /// Empty if the events differ in it.
+    /// The client of all events, or empty if they have several.
     pub(crate) client: String,
     /// The patterns of the locks and of the clients, such as `report-*`, if the names differ only
     /// in numbers and ids.
@@ -143,11 +150,6 @@ impl Event {
             Self::Silence { .. } => "members_unreachable",
             Self::Expiry | Self::Wait => "",
         }
-    }
-
-    pub(crate) fn refusal_kind(&self) -> Option<RefusalKind> {
-        let Self::Refusal { kind, .. } = self else { return None };
-        Some(*kind)
     }
 
     pub(crate) fn binding(&self) -> Option<&str> {
@@ -204,7 +206,7 @@ impl Entry {
             behind: None,
             token: None,
             detail: String::new(),
-            outage_ms: 0,
+            last_outage_at_ms: 0,
         }
     }
 
@@ -224,7 +226,7 @@ impl Entry {
     pub(super) fn is_near(&self, other: &Self) -> bool {
         let pause_ms =
             self.at_ms.max(other.at_ms).saturating_sub(self.until_ms.min(other.until_ms));
-        self.outage_ms == other.outage_ms && pause_ms <= self.pause_max_ms()
+        self.last_outage_at_ms == other.last_outage_at_ms && pause_ms <= self.pause_max_ms()
     }
 
     pub(crate) fn resource(&self) -> Option<&ResourceName> {
@@ -239,17 +241,17 @@ impl Entry {
 
     /// `None` unless this is a counting entry.
     pub(crate) fn group(&self) -> Option<&Group> {
-        let Names::Others(group) = &self.names else { return None };
+        let Names::Counted(group) = &self.names else { return None };
         Some(group)
     }
 
-    pub(crate) fn is_others(&self) -> bool {
+    pub(crate) fn is_counting(&self) -> bool {
         self.group().is_some()
     }
 
     pub(crate) fn domain(&self) -> Option<&str> {
         match (&self.names, &self.event) {
-            (Names::Others(group), _) => group.domain.as_deref(),
+            (Names::Counted(group), _) => group.domain.as_deref(),
             (_, Event::Concern { domain, .. }) => domain.as_deref(),
             _ => self.resource().map(ResourceName::domain),
         }
@@ -259,7 +261,7 @@ impl Entry {
     /// unknown, or if the events differ in it.
     pub(crate) fn shared_names(&self) -> (&str, &str) {
         match &self.names {
-            Names::Others(group) => (&group.lock, &group.client),
+            Names::Counted(group) => (&group.lock, &group.client),
             Names::Of { resource, client } => (
                 resource.as_ref().map_or("", ResourceName::as_str),
                 client.as_ref().map_or("", ClientId::as_str),
@@ -278,19 +280,19 @@ impl Entry {
         (!lock.is_empty() && fits).then_some((lock, client))
     }
 
-    /// A counting entry for this entry's events, and later for others that are an `event` too.
-    pub(super) fn to_count(&self, event: Event, group: Group) -> Self {
+    /// Begins a counting entry with this entry's count and times.
+    pub(super) fn to_counting(&self, event: Event, group: Group) -> Self {
         let kept = |name: &str| if name.len() <= NAME_BYTES_MAX { name.into() } else { "".into() };
         let (lock, client) = self.shared_names();
         let names =
-            Names::Others(Box::new(Group { lock: kept(lock), client: kept(client), ..group }));
-        let Self { until_ms, count, took_ms, outage_ms, .. } = *self;
-        Self { until_ms, count, took_ms, outage_ms, ..Self::new(event, names, self.at_ms) }
+            Names::Counted(Box::new(Group { lock: kept(lock), client: kept(client), ..group }));
+        let Self { until_ms, count, took_ms, last_outage_at_ms, .. } = *self;
+        Self { until_ms, count, took_ms, last_outage_at_ms, ..Self::new(event, names, self.at_ms) }
     }
 
     /// Adds the events of `other` to this entry, which keeps only what is true of both.
     pub(crate) fn absorb(&mut self, other: &Self) {
-        if let Names::Others(group) = &mut self.names {
+        if let Names::Counted(group) = &mut self.names {
             let (lock, client) = other.shared_names();
             for (own, name) in [(&mut group.lock, lock), (&mut group.client, client)] {
                 if own != name {
@@ -315,51 +317,52 @@ impl Entry {
     }
 
     /// Converts the entry into the type that the API returns.
-    pub(crate) fn into_shape(self) -> JournalEntry {
+    pub(crate) fn into_api(self) -> JournalEntry {
         let unless_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-        let mut shape = JournalEntry::new(self.event.kind(), Time(self.at_ms));
-        shape.until = Time(self.until_ms);
-        shape.count = self.count;
-        shape.reason = unless_empty(self.event.reason());
-        shape.binding = self.event.binding().map(str::to_owned);
-        shape.domain = self.domain().map(str::to_owned);
-        shape.resource = self.resource().map(ResourceName::to_string);
-        shape.client_id = self.client().map(ClientId::to_string);
-        shape.detail = unless_empty(&self.detail);
-        shape.behind = self.behind.as_ref().map(ClientId::to_string);
-        shape.token = self.token;
+        let mut listed = JournalEntry::new(self.event.kind(), Time(self.at_ms));
+        listed.until = Time(self.until_ms);
+        listed.count = self.count;
+        listed.reason = unless_empty(self.event.reason());
+        listed.binding = self.event.binding().map(str::to_owned);
+        listed.domain = self.domain().map(str::to_owned);
+        listed.resource = self.resource().map(ResourceName::to_string);
+        listed.client_id = self.client().map(ClientId::to_string);
+        listed.detail = unless_empty(&self.detail);
+        listed.behind = self.behind.as_ref().map(ClientId::to_string);
+        listed.token = self.token;
         if let Some(group) = self.group() {
             let (lock, client) = self.patterns().unwrap_or_default();
-            shape.others = true;
-            shape.scattered = group.is_scattered;
-            shape.resource_pattern = unless_empty(lock);
-            shape.client_pattern = unless_empty(client);
+            listed.others = true;
+            listed.scattered = group.is_scattered;
+            listed.resource_pattern = unless_empty(lock);
+            listed.client_pattern = unless_empty(client);
         }
         match self.event {
-            Event::Concern { node, .. } => shape.node = node,
+            Event::Concern { node, .. } => listed.node = node,
             Event::Silence { member } => {
-                shape.node = Some(member);
-                shape.detail = Some(format!("Node {member} did not answer."));
+                listed.node = Some(member);
+                listed.detail = Some(format!("Node {member} did not answer."));
             }
-            Event::StaleUse { .. } => shape.late_ms = self.took_ms,
+            Event::StaleUse { .. } => listed.late_ms = self.took_ms,
             Event::Expiry => {
                 let granted_ms = self.took_ms.map(|held_ms| self.at_ms.saturating_sub(held_ms));
-                shape.held_ms = self.took_ms;
-                shape.held_in_outage =
-                    self.count == 1 && granted_ms.is_some_and(|ms| ms < self.outage_ms);
+                listed.held_ms = self.took_ms;
+                listed.held_in_outage =
+                    self.count == 1 && granted_ms.is_some_and(|ms| ms < self.last_outage_at_ms);
             }
-            Event::Wait | Event::GaveUp { .. } => shape.waited_ms = self.took_ms,
+            Event::Wait | Event::GaveUp { .. } => listed.waited_ms = self.took_ms,
             Event::Refusal { operation, rule, .. } => {
-                Rule { policy: shape.policy, version: shape.version, .. } =
-                    *rule.unwrap_or_default();
-                shape.operation = operation;
-                shape.waited_ms = self.took_ms;
+                let rule = rule.unwrap_or_default();
+                listed.policy = rule.policy;
+                listed.version = rule.version;
+                listed.operation = operation;
+                listed.waited_ms = self.took_ms;
             }
             Event::Access { operation, principal, .. } => {
-                shape.operation = operation;
-                shape.principal = principal;
+                listed.operation = operation;
+                listed.principal = principal;
             }
         }
-        shape
+        listed
     }
 }

@@ -3,7 +3,7 @@
 //! A reader's *scope* is the set of locks that its credential covers, and a *team* is the callers
 //! that share a limited scope. The journal stores its entries in rows of a minute, a quarter of an
 //! hour and two hours. The longer rows are fewer to read, but keep fewer names. Events whose names
-//! were dropped are only counted, in entries with `Names::Others`.
+//! were dropped are only counted, in entries with `Names::Counted`.
 
 use super::entry::{Entry, Event, Names, OUT_OF_SCOPE};
 use super::period::{Ahead, Grid};
@@ -114,7 +114,7 @@ impl Filter {
                 return Ok(());
             }
             for mut entry in row.entries()?.into_iter().filter(|entry| wanted(entry.event.kind())) {
-                found.is_capped |= entry.is_others() && self.meets(entry.domain());
+                found.is_capped |= entry.is_counting() && self.meets(entry.domain());
                 // A reader can filter by a lock that was outside the caller's scope too.
                 if let Event::Access { foreign_lock: lock @ Some(_), .. } = &entry.event
                     && let Names::Of { resource, .. } = &mut entry.names
@@ -159,7 +159,7 @@ impl Filter {
                 entry.until_ms = date_ms;
             }
         }
-        view.contents.timeline.date(&mut found.entries);
+        view.contents.timeline.mark_last_outage(&mut found.entries);
         Ok(found)
     }
 

@@ -123,7 +123,7 @@ struct Spells(HashMap<u64, (u64, u64)>);
 impl Spells {
     /// The key of an entry's spell within its group. The entries must come oldest first.
     fn key(&mut self, group: u64, entry: &Entry) -> u64 {
-        let group = key((group, entry.outage_ms));
+        let group = key((group, entry.last_outage_at_ms));
         let (spell, until_ms) = self.0.entry(group).or_insert((group, entry.until_ms));
         if entry.at_ms.saturating_sub(*until_ms) > entry.pause_max_ms() {
             *spell = key((group, entry.at_ms));
@@ -142,7 +142,7 @@ fn subject(entry: &Entry) -> u64 {
 
 /// Returns the entries that keep their names, followed by the entries that count all the rest.
 pub(crate) fn fold(entries: Vec<Entry>, room: Room) -> Vec<Entry> {
-    let (counts, named): (Vec<_>, Vec<_>) = entries.into_iter().partition(Entry::is_others);
+    let (counts, named): (Vec<_>, Vec<_>) = entries.into_iter().partition(Entry::is_counting);
     // The entries that will only be counted. The flag is set for those that belong to a flood:
     // their job has more than `per_job` events, or an earlier fold has made them counts.
     let mut unlisted = Vec::from_iter(counts.into_iter().map(|count| (count, true)));
@@ -281,7 +281,7 @@ mod tests {
         }
         let stored = fold(fold(entries, Room::DETAILED), Room::BRIEF);
         let listed = fold(stored, Room { per_job: 2, ..Room::for_each(50) });
-        let listed: Vec<_> = listed.into_iter().map(Entry::into_shape).collect();
+        let listed: Vec<_> = listed.into_iter().map(Entry::into_api).collect();
         for (binding, client, count) in jobs {
             let own = listed.iter().filter(|it| {
                 let name = it.client_id.as_ref().or(it.client_pattern.as_ref());

@@ -21,8 +21,8 @@ use std::ops::Range;
 
 /// How many events of one job are listed to show what a flood was.
 const EXAMPLES_PER_JOB: usize = 5;
-/// The concerns that are not listed, because the shed requests are.
-const RESTATING: [&str; 2] = ["shedding", "always_shed"];
+/// This concern is not listed, because the shed requests are.
+const ALWAYS_SHED: &str = "always_shed";
 /// How many of the newest outages get entries of their own that count the requests they refused.
 const OUTAGES_COUNTED: usize = 20;
 /// A concern is listed once it has lasted this long.
@@ -55,7 +55,7 @@ pub(crate) fn events(
     let mut journal = Journal::new(Time(grid.from_ms), Time(grid.to_ms), Time(grid.kept_since_ms));
     let of_period = timeline.events().iter().filter(|event| event.touches(&grid.row_times_ms()));
     let standing = of_period.filter(|event| !view.contents.coverage.refutes(event));
-    let mut of_cluster = Vec::from_iter(standing.filter_map(ClusterEvent::shape));
+    let mut of_cluster = Vec::from_iter(standing.filter_map(ClusterEvent::to_api));
     // An outage hits everybody, so no filter by name hides it.
     of_cluster.retain(|it| it.kind == JournalKind::Outage || filter.is_of_cluster());
     for alike in of_cluster.chunk_by(|one, next| one.kind == next.kind) {
@@ -64,7 +64,7 @@ pub(crate) fn events(
         journal.entries.extend(newest_entries(alike.to_vec(), limit));
     }
     journal.entries.retain(|entry| is_wanted(entry.kind));
-    journal.entries.extend(listed.into_iter().map(Entry::into_shape));
+    journal.entries.extend(listed.into_iter().map(Entry::into_api));
     for entry in &mut journal.entries {
         let goes_on = entry.kind == JournalKind::Outage && entry.until.0 == grid.now_ms;
         if goes_on && entry.reason.is_none() && may_be_cut_off(&view.contents.coverage, round) {
@@ -110,7 +110,7 @@ fn notable(mut spells: Vec<Entry>, outages: &[Range<u64>]) -> Vec<Entry> {
         let overlaps = |time: &Range<u64>| time.start <= spell.until_ms && spell.at_ms <= time.end;
         let is_outage = spell.event.reason() == NO_LEADER && outages.iter().any(overlaps);
         let has_lasted = spell.until_ms.saturating_sub(spell.at_ms) >= LASTING_MS;
-        has_lasted && !is_outage && !RESTATING.contains(&spell.event.reason())
+        has_lasted && !is_outage && spell.event.reason() != ALWAYS_SHED
     });
     let is_of_node =
         |spell: &mut Entry| matches!(spell.event, Event::Concern { node: Some(_), .. });
@@ -164,7 +164,8 @@ fn examples(
     // An outage refuses every client, and all their names would bury the outage in a list of all
     // kinds. So those refusals are only counted.
     let is_nameless = |entry: &mut Entry| {
-        kinds.is_empty() && entry.event.refusal_kind() == Some(RefusalKind::Unavailable)
+        kinds.is_empty()
+            && matches!(entry.event, Event::Refusal { kind: RefusalKind::Unavailable, .. })
     };
     let mut by_outage = Vec::from_iter(outages.iter().map(|_| Others::of_one_spell()));
     let mut beside_outages = Vec::new();

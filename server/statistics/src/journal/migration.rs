@@ -8,7 +8,7 @@
 //! it starts, as it does with any crash. Of such an outage, the stops, starts and gaps remain.
 
 use super::coverage::{Coverage, End, Role, Run, Span, due_ms};
-use super::entry::{Entry, Event, Group, Names, OUT_OF_SCOPE, Rule};
+use super::entry::{Entry, Event, GrantEnd, Group, Names, OUT_OF_SCOPE, Rule};
 use super::row::{FORMAT, Row, Segment, Sum, encode};
 use super::store::{CONTENTS, Contents};
 use super::tier::{MINUTE_MS, Tier};
@@ -273,11 +273,22 @@ impl OldEntry {
     fn into_entry(mut self) -> Entry {
         let (mut names, node) = match std::mem::replace(&mut self.names, OldNames::Others(None)) {
             OldNames::Of { resource, client, node } => (Names::Of { resource, client }, node),
-            OldNames::Others(domain) => (Names::Others(Box::new(self.take_group(domain))), None),
+            OldNames::Others(domain) => (Names::Counted(Box::new(self.take_group(domain))), None),
         };
         let event = self.take_event(&mut names, node);
         let Self { at_ms, until_ms, count, took_ms, behind, token, detail, .. } = self;
-        Entry { event, names, at_ms, until_ms, count, took_ms, behind, token, detail, outage_ms: 0 }
+        Entry {
+            event,
+            names,
+            at_ms,
+            until_ms,
+            count,
+            took_ms,
+            behind,
+            token,
+            detail,
+            last_outage_at_ms: 0,
+        }
     }
 
     fn take_group(&mut self, domain: Option<String>) -> Group {
@@ -308,9 +319,10 @@ impl OldEntry {
                 let binding = self.rule.take().and_then(|rule| rule.binding);
                 Event::Concern { code: reason, node, domain, binding }
             }
-            (Kind::StaleHolder, _) => {
-                Event::StaleUse { attempt: reason, ended: self.ended_at_ms.map(|ms| (code, ms)) }
-            }
+            (Kind::StaleHolder, _) => Event::StaleUse {
+                attempt: reason,
+                ended: self.ended_at_ms.map(|at_ms| GrantEnd { how: code, at_ms }),
+            },
             (Kind::Expiry, _) => Event::Expiry,
             (Kind::Wait, _) => Event::Wait,
             (Kind::GaveUp, _) => Event::GaveUp { how: reason },

@@ -2,11 +2,13 @@
 //! every node.
 //!
 //! Each node records what it sees into a *segment*. It *seals* the segment, which closes it for
-//! good and begins the next, every 5 s. It also seals when
-//! the leader changes and when it stops. Every member keeps a copy of every node's segments, and
-//! adds each one to a sum for its quarter of an hour and to a sum for its two hours. So a reader
-//! needs only its own node's file and the members' unsealed segments, and a crash loses only what
-//! one node has recorded since its last saved segment.
+//! good and begins the next, every 5 s. It also seals when the leader changes and when it stops.
+//! Five minutes later, its segments of one minute are joined into one.
+//!
+//! Every member keeps a copy of every node's segments, and adds each one to a sum for its quarter
+//! of an hour and to a sum for its two hours. So a reader needs only its own node's file and the
+//! members' unsealed segments, and a crash loses only what one node has recorded since its last
+//! saved segment.
 //!
 //! Nothing here passes through Raft, and no request for a lock waits for the journal. The module
 //! `recorder` fills the segments, and `keeper` saves them and exchanges them with the members.

@@ -1,13 +1,15 @@
 //! The events of the cluster itself: starts, stops, elections, crashes and outages.
 //!
-//! The node that knows of such an event records it in a segment, often well after it began. So the
-//! file's table of contents has them all, and a reader finds each in every period that it touches.
+//! The node that knows of such an event records it in a segment, often well after it began. That
+//! segment may lie outside the period that a reader asks for, so the file's `Contents` have a copy
+//! of all these events.
 //!
 //! These types are stored, so a change needs a new `row::FORMAT` and a migration.
 
 use super::entry::Entry;
 use leasehold_wire::api::{AbsentNode, JournalEntry, JournalKind, Time};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// The shortest outage that is recorded. A node samples its role once a second, so a shorter time
@@ -26,7 +28,7 @@ pub(crate) enum What {
     /// again, all that is known is that it went silent.
     Crash {
         node: u64,
-        is_back: bool,
+        has_restarted: bool,
     },
     /// A node without other members served, but did not save its journal.
     Unsaved(u64),
@@ -35,7 +37,7 @@ pub(crate) enum What {
     /// No majority had a leader. With `at_least`, that may have begun earlier.
     Outage {
         at_least: bool,
-        nodes: Vec<AbsentNode>,
+        nodes: BTreeSet<AbsentNode>,
     },
 }
 
@@ -77,35 +79,31 @@ impl What {
 }
 
 impl ClusterEvent {
-    /// Takes in a record that begins no earlier, if that is of the same event.
-    fn absorb(&mut self, next: &Self) -> bool {
-        let (end_ms, next_ms) = (self.time_ms.end, next.time_ms.start);
-        match (&mut self.what, &next.what) {
-            (own, other) if own.subject() != other.subject() => return false,
-            // The node's own record of a crash is better than that of its silence.
-            (What::Crash { .. }, What::Crash { is_back, .. }) => {
-                let is_same = next_ms == self.time_ms.start;
-                if is_same && *is_back {
-                    self.clone_from(next);
-                }
-                return is_same;
-            }
+    /// Whether `next`, which begins no earlier, is another record of this event.
+    fn is_continued_by(&self, next: &Self) -> bool {
+        let is_in_time = match (&self.what, &next.what) {
+            (What::Crash { .. }, _) => next.time_ms.start == self.time_ms.start,
             // A leader that stands still may then step down. For clients, that is one outage.
-            (own @ What::Standstill(_), What::Outage { .. })
-                if next_ms <= end_ms + OUTAGE_MS_MIN =>
-            {
-                own.clone_from(&next.what);
+            (What::Standstill(_), What::Outage { .. }) => {
+                next.time_ms.start <= self.time_ms.end + OUTAGE_MS_MIN
             }
-            _ if end_ms < next_ms => return false,
-            (What::Outage { nodes, .. }, What::Outage { nodes: more, .. }) => {
-                nodes.extend(more);
-                nodes.sort_unstable();
-                nodes.dedup();
-            }
+            _ => next.time_ms.start <= self.time_ms.end,
+        };
+        is_in_time && self.what.subject() == next.what.subject()
+    }
+
+    /// Merges another record of this event into it.
+    fn absorb(&mut self, next: &Self) {
+        let end_ms = self.time_ms.end.max(next.time_ms.end);
+        match (&mut self.what, &next.what) {
+            // The node's own record of a crash is better than that of its silence.
+            (_, What::Crash { has_restarted: true, .. }) => return self.clone_from(next),
+            (_, What::Crash { has_restarted: false, .. }) => return,
+            (What::Outage { nodes, .. }, What::Outage { nodes: more, .. }) => nodes.extend(more),
+            (standstill, outage @ What::Outage { .. }) => standstill.clone_from(outage),
             _ => {}
         }
-        self.time_ms.end = end_ms.max(next.time_ms.end);
-        true
+        self.time_ms.end = end_ms;
     }
 
     pub(crate) fn touches(&self, period_ms: &Range<u64>) -> bool {
@@ -114,25 +112,25 @@ impl ClusterEvent {
     }
 
     /// The event as the API lists it, if it does.
-    pub(crate) fn shape(&self) -> Option<JournalEntry> {
+    pub(crate) fn to_api(&self) -> Option<JournalEntry> {
         let (kind, node) = self.what.subject();
-        let mut shape = JournalEntry::new(kind?, Time(self.time_ms.start));
-        shape.until = Time(self.time_ms.end);
-        shape.node = node;
+        let mut listed = JournalEntry::new(kind?, Time(self.time_ms.start));
+        listed.until = Time(self.time_ms.end);
+        listed.node = node;
         match &self.what {
-            What::Crash { is_back: false, .. } => shape.reason = Some("silent".to_owned()),
+            What::Crash { has_restarted: false, .. } => listed.reason = Some("silent".to_owned()),
             What::Standstill(leader) => {
-                shape.reason = Some("standstill".to_owned());
-                shape.node = Some(*leader);
+                listed.reason = Some("standstill".to_owned());
+                listed.node = Some(*leader);
             }
             What::Outage { at_least, nodes } => {
-                shape.at_least = *at_least;
-                shape.detail = AbsentNode::describe(nodes);
-                shape.nodes.clone_from(nodes);
+                listed.at_least = *at_least;
+                listed.nodes.extend(nodes);
+                listed.detail = AbsentNode::describe(&listed.nodes);
             }
             _ => {}
         }
-        Some(shape)
+        Some(listed)
     }
 }
 
@@ -147,19 +145,27 @@ impl Timeline {
         }
         self.events.extend_from_slice(events);
         self.events.sort_by_key(|event| (event.what.subject(), event.time_ms.start));
-        self.events.dedup_by(|next, first| first.absorb(next));
+        self.events.dedup_by(|next, first| {
+            let is_same_event = first.is_continued_by(next);
+            if is_same_event {
+                first.absorb(next);
+            }
+            is_same_event
+        });
         while self.events.len() > EVENTS_MAX {
             self.forget(self.events.iter().map(|it| it.time_ms.end).min().unwrap_or_default() + 1);
         }
     }
 
-    /// Whether this end of a run is still to be recorded. A run that went on unsaved has not crashed.
-    pub(crate) fn lacks(&self, end: &ClusterEvent) -> bool {
-        let is_unsaved = |it: &ClusterEvent| matches!(it.what, What::Unsaved(_));
-        let is_told = |it: &ClusterEvent| {
-            it == end || (is_unsaved(it) && it.time_ms.start == end.time_ms.start)
+    /// Whether this crash, or this unsaved time, is still to be recorded. If the record of a run
+    /// is known to break off because it was not saved, the run has not crashed there.
+    pub(crate) fn needs_record(&self, event: &ClusterEvent) -> bool {
+        let covers_it = |known: &ClusterEvent| match known.what {
+            What::Unsaved(_) => known.time_ms.start == event.time_ms.start,
+            _ => known == event,
         };
-        end.time_ms.end >= self.floor_ms && !self.events.iter().any(is_told)
+        let is_forgotten = event.time_ms.end < self.floor_ms;
+        !is_forgotten && !self.events.iter().any(covers_it)
     }
 
     pub(crate) fn forget(&mut self, before_ms: u64) {
@@ -175,11 +181,11 @@ impl Timeline {
 
     /// Tells each entry which outage it follows, so that no fold joins events across an outage. A
     /// concern is a state, which may well last through one.
-    pub(crate) fn date(&self, entries: &mut [Entry]) {
+    pub(crate) fn mark_last_outage(&self, entries: &mut [Entry]) {
         let outages = self.outages();
         for entry in entries.iter_mut().filter(|entry| !entry.is(JournalKind::Concern)) {
             let earlier = &outages[..outages.partition_point(|time| time.start <= entry.at_ms)];
-            entry.outage_ms = earlier.last().map_or(0, |time| time.start);
+            entry.last_outage_at_ms = earlier.last().map_or(0, |time| time.start);
         }
     }
 }

@@ -158,7 +158,7 @@ impl Writer {
             self.visit(tier.keys(from_ms..from_ms.saturating_add(1)), &mut |_, bytes| {
                 sum.add(&Row::read(bytes)?).map(ControlFlow::Continue)
             })?;
-            contents.timeline.date(&mut sum.entries);
+            contents.timeline.mark_last_outage(&mut sum.entries);
             rows.push((key, sum.pack(None, tier.room(), &self.store.configured())));
         }
         if let Some(start_ms) = start_of_week(contents) {
@@ -196,7 +196,7 @@ impl Writer {
         if parts.len() < 2 || saved_ms != MINUTE_MS {
             return Ok(None);
         }
-        contents.timeline.date(&mut sum.entries);
+        contents.timeline.mark_last_outage(&mut sum.entries);
         let whole = Span { from_ms, ..parts[parts.len() - 1] };
         let keys = parts.iter().map(|part| Tier::key_of_segment(part.run, part.from_ms));
         Ok(Some((keys.collect(), sum.segment(whole, &self.store.configured()))))

@@ -49,7 +49,7 @@ pub(crate) fn refusals(
             && only.policy.as_ref().is_none_or(|wanted| policy == Some(wanted))
             && only.binding.as_deref().is_none_or(|wanted| entry.event.binding() == Some(wanted))
             && entry.until_ms >= from_ms
-            && !entry.is_others()
+            && !entry.is_counting()
     });
     entries.sort_by_key(|entry| Reverse(entry.until_ms));
     Ok(entries.into_iter().take(filter.limit).filter_map(refusal).collect())
@@ -59,17 +59,17 @@ fn refusal(entry: Entry) -> Option<Refusal> {
     let Event::Refusal { kind, ref code, .. } = entry.event else { return None };
     let code = Code::ALL.iter().find(|known| known.as_str() == code);
     let code = code.copied().unwrap_or(Code::Internal);
-    let shape = entry.into_shape();
+    let listed = entry.into_api();
     Some(Refusal {
-        at: shape.until,
+        at: listed.until,
         kind,
-        reason: shape.reason.unwrap_or_default(),
+        reason: listed.reason.unwrap_or_default(),
         code,
-        detail: shape.detail.unwrap_or_default(),
-        resource: shape.resource,
-        client_id: shape.client_id,
-        policy: shape.policy,
-        version: shape.version,
+        detail: listed.detail.unwrap_or_default(),
+        resource: listed.resource,
+        client_id: listed.client_id,
+        policy: listed.policy,
+        version: listed.version,
     })
 }
 

@@ -18,6 +18,7 @@ impl Keeper {
         let recorder = &self.shared.recorder;
         loop {
             recorder.has_begun_to_lead.notified().await;
+            let began_ms = recorder.now_ms();
             for _ in 0..ASKS_MAX {
                 let mut round = self.fetch(true).await;
                 let voters = self.node.voters();
@@ -26,7 +27,10 @@ impl Keeper {
                     self.record_unclean_ends();
                     round.absences.retain(|absence| voters.contains(&absence.node));
                     let is_complete = told == voters.len();
-                    recorder.record(&absence::outages(&round.absences, voters.len(), is_complete));
+                    let mut outages = absence::outages(&round.absences, voters.len(), is_complete);
+                    round.silent_nodes.retain(|id| voters.contains(id));
+                    absence::name_silent(&mut outages, &round.silent_nodes, began_ms);
+                    recorder.record(&outages);
                     break;
                 }
                 tokio::time::sleep(ASK_EVERY).await;
@@ -42,7 +46,7 @@ impl Keeper {
         let led_ms = if is_alone { *served_ms } else { 0 };
         let contents = store.contents();
         let mut events = contents.coverage.unclean_ends(recorder.run(), led_ms);
-        events.retain(|event| contents.timeline.lacks(event));
+        events.retain(|event| contents.timeline.needs_record(event));
         recorder.record(&events);
     }
 }

@@ -11,7 +11,7 @@ mod notes;
 pub(crate) use leases::look_up;
 pub(crate) use notes::Notes;
 
-use crate::journal::entry::{Entry, Event};
+use crate::journal::entry::{Entry, Event, GrantEnd};
 use leasehold_node::StaleUse;
 use leasehold_wire::api::{EndedHow, StaleHolder, Time};
 use serde::Deserialize as _;
@@ -29,7 +29,10 @@ const fn word(kind: StaleUse) -> &'static str {
 /// The ended grant that an entry is about, with no uses counted yet. Returns `None` for an entry
 /// that only counts uses, without their grant.
 pub(crate) fn holder_of(entry: &Entry) -> Option<StaleHolder> {
-    let Event::StaleUse { ended: Some((how, ended_ms)), .. } = &entry.event else { return None };
+    let Event::StaleUse { ended: Some(GrantEnd { how, at_ms: ended_ms }), .. } = &entry.event
+    else {
+        return None;
+    };
     Some(StaleHolder::new(
         entry.resource()?.as_str(),
         entry.token?,

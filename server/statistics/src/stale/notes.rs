@@ -7,7 +7,7 @@
 //! does (see `leases.rs`).
 
 use super::word;
-use crate::journal::entry::{Entry, Event, Names, Word};
+use crate::journal::entry::{Entry, Event, GrantEnd, Names};
 use crate::recorder::Recorder;
 use leasehold_convert::to_wire;
 use leasehold_core::LeaseId;
@@ -61,17 +61,20 @@ impl Notes {
     pub(super) fn add(&self, record: &GrantRecord, uses: Uses) {
         let grant = &record.grant;
         self.uses.with_label_values(&[word(uses.kind)]).inc_by(uses.count);
-        let ended = (to_wire::ended_how(record.how).into(), date_of(record.ended_at_ms));
+        let ended = GrantEnd {
+            how: to_wire::ended_how(record.how).into(),
+            at_ms: date_of(record.ended_at_ms),
+        };
         let entry = self.entry(Names::of(&grant.resource, &grant.owner.client), Some(ended), uses);
         self.recorder.note(Entry { token: Some(grant.token.0), ..entry });
     }
 
     /// Counts uses whose grants were not found, so that readers know that their list is incomplete.
     pub(super) fn note_dropped(&self, uses: Uses) {
-        self.recorder.note(self.entry(Names::Others(Box::default()), None, uses));
+        self.recorder.note(self.entry(Names::Counted(Box::default()), None, uses));
     }
 
-    fn entry(&self, names: Names, ended: Option<(Word, u64)>, uses: Uses) -> Entry {
+    fn entry(&self, names: Names, ended: Option<GrantEnd>, uses: Uses) -> Entry {
         let event = Event::StaleUse { attempt: word(uses.kind).into(), ended };
         Entry {
             count: uses.count,

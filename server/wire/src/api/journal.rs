@@ -186,6 +186,8 @@ words! {
         Stop = "stop",
         /// The node's process was frozen.
         Freeze = "freeze",
+        /// The node did not answer when the outage ended, so the reason is unknown.
+        Silence = "silence",
     }
 }
 
@@ -218,6 +220,7 @@ impl AbsentNode {
                 AbsenceCause::Crash => "crashed",
                 AbsenceCause::Stop => "shut down",
                 AbsenceCause::Freeze => "froze",
+                AbsenceCause::Silence => "did not answer",
             };
             format!("{noun} {} {verb}.", ids.join(", "))
         });
@@ -254,7 +257,7 @@ pub struct JournalEntry {
     /// Whether an outage began while the expired grant was held. An outage extends every lease.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub held_in_outage: bool,
-    /// The nodes that are known to have been down or frozen during an outage.
+    /// The nodes that are known to have been down, frozen or silent during an outage.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<AbsentNode>,
     /// The operation that was refused, if the event is a refusal and the operation is on record.
