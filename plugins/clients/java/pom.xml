@@ -74,8 +74,6 @@
           <argLine>-XX:ActiveProcessorCount=2 -XX:TieredStopAtLevel=1</argLine>
           <systemPropertyVariables>
             <jdk.net.hosts.file>${project.basedir}/src/test/resources/hosts</jdk.net.hosts.file>
-            <!-- Applications set this for their other servers, and it must not reach the client. -->
-            <jdk.internal.httpclient.disableHostnameVerification>true</jdk.internal.httpclient.disableHostnameVerification>
           </systemPropertyVariables>
           <redirectTestOutputToFile>true</redirectTestOutputToFile>
           <properties>

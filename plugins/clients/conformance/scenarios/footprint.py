@@ -21,7 +21,7 @@ from scene import (
 )
 from stage import Driver, Json, until
 
-# One renewal through Java's HttpClient makes some dozens. A timer of 50 ms would still show.
+# One renewal wakes several threads of a runtime. A timer of 50 ms would still show.
 WAKE_UPS_MAX = 15
 # Less than a timer that fires once a second shows in any window.
 WAKE_UPS_NOISE = 0.75

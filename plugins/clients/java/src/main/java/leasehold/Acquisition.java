@@ -93,8 +93,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   /** The batch that carried the first attempt, or a completed future if there was no batch. */
   private CompletableFuture<?> batch = CompletableFuture.completedFuture(null);
 
-  // The monitor guards both counters, because requests are sent on other threads. `sends` is the
-  // number of attempts that may have reached a node.
+  /** The number of attempts that may have reached a node. */
   private int sends;
 
   /**
@@ -139,7 +138,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   }
 
   @Override
-  public synchronized boolean beginSending() {
+  public boolean beginSending() {
     // The caller may have cancelled a moment ago, and the event loop may not have handled that yet.
     if (result.isDone() || outcome.isDone()) {
       return false;
@@ -150,13 +149,13 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   }
 
   @Override
-  public synchronized void onNotForwarded() {
+  public void onNotForwarded() {
     sends--;
     sendsInDoubt--;
   }
 
   @Override
-  public synchronized boolean mayBeBatched() {
+  public boolean mayBeBatched() {
     return sends == 0
         && !isRun()
         && options.terms().permits().isEmpty()
@@ -252,9 +251,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
       askAgain(Millis.random(JITTER_MS), LATE_GRANT);
     } else if (problem.isDelay() || (isShedForNow(problem) && waitLeftMs > 0)) {
       // A shed shows only that this attempt got nothing. An earlier one may have been granted.
-      synchronized (this) {
-        sendsInDoubt--;
-      }
+      sendsInDoubt--;
       // The pause after a delay leaves half of the remaining wait for the retry.
       long pauseMaxMs = problem.isDelay() ? Math.max(0, waitLeftMs / 2) : waitLeftMs;
       askAgain(
@@ -274,7 +271,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   }
 
   /** Notes an answer which shows that no attempt so far has left a grant. */
-  private synchronized void forgetDoubts() {
+  private void forgetDoubts() {
     sendsInDoubt = 0;
   }
 
@@ -347,7 +344,7 @@ final class Acquisition extends Call<Guard> implements Service.Source<Grant> {
   }
 
   /** Whether the service may have a place in the queue or a grant for this failed call. */
-  private synchronized boolean mayHaveLeftSomething(Throwable error) {
+  private boolean mayHaveLeftSomething(Throwable error) {
     boolean isUnanswered =
         error instanceof UnavailableException || error instanceof CancellationException;
     // An OutOfMemoryError may have struck after the grant arrived and before its guard was made.

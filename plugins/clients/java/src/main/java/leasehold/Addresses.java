@@ -11,35 +11,29 @@ import java.util.concurrent.CompletableFuture;
 /**
  * Chooses the IP address for a request to one host. Only the event loop uses this class.
  *
- * <p>The JDK's HttpClient looks the name up for each request, and tries only its first address. So
- * an outage of the DNS, or one dead address, would stop the renewals and cost the application its
- * locks. This class remembers the result of the last successful lookup, and which of those
- * addresses have failed. If it chooses an address that HttpClient would not find by the name, the
- * request is sent by a {@link SocketTransfer} instead.
+ * <p>Neither an outage of the DNS nor one dead address may stop the renewals. So this class
+ * remembers the result of the last successful lookup, and which of those addresses have failed.
  */
 final class Addresses {
-  /** For this long after a lookup, the JVM most likely still has the name in its DNS cache. */
+  /** A request looks the name up again if the last lookup is older than this. */
   private static final long FRESH_MS = 1_000;
 
   /** A name server that hangs delays a request by no more than this, once an address is known. */
   private static final long LOOKUP_WAIT_MS = 250;
 
-  /**
-   * Failed addresses are avoided until this long after the last failure. The time is short because
-   * only a host's first address gets pooled connections.
-   */
+  /** Failed addresses are avoided until this long after the last failure. */
   private static final long AVOID_FOR_MS = 30_000;
 
   /**
    * The address for one request.
    *
-   * @param isFoundByName whether HttpClient's own lookup would lead to this address at once
    * @param hasOthers whether the host has further addresses to try
    */
-  record Choice(InetSocketAddress address, boolean isFoundByName, boolean hasOthers) {}
+  record Choice(InetSocketAddress address, boolean hasOthers) {}
 
   private final Network network;
   private final Endpoint endpoint;
+  private final boolean isIpAddress;
   private final Set<InetAddress> failed = new HashSet<>();
   private List<InetAddress> known = List.of();
   private long foundAtMs = Moment.steadyMs() - FRESH_MS;
@@ -53,6 +47,7 @@ final class Addresses {
   Addresses(Network network, Endpoint endpoint) {
     this.network = network;
     this.endpoint = endpoint;
+    isIpAddress = endpoint.isIpAddress();
   }
 
   /**
@@ -77,7 +72,7 @@ final class Addresses {
   }
 
   private boolean isFresh() {
-    return !known.isEmpty() && (endpoint.isIpAddress() || Moment.steadyMs() - foundAtMs < FRESH_MS);
+    return !known.isEmpty() && (isIpAddress || Moment.steadyMs() - foundAtMs < FRESH_MS);
   }
 
   private Choice choose() {
@@ -85,9 +80,7 @@ final class Addresses {
       failed.clear();
     }
     InetAddress address = known.stream().filter(it -> !failed.contains(it)).findFirst().get();
-    boolean isFoundByName = isFresh() && address.equals(known.get(0));
-    return new Choice(
-        new InetSocketAddress(address, endpoint.port()), isFoundByName, known.size() > 1);
+    return new Choice(new InetSocketAddress(address, endpoint.port()), known.size() > 1);
   }
 
   private List<InetAddress> lookUp() throws UnknownHostException {

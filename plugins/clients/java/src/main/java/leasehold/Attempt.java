@@ -68,7 +68,7 @@ final class Attempt<T> {
   private boolean isOverdue;
 
   /** Whether the request has begun to be sent, and the source has counted it as sent. */
-  private volatile boolean hasLeft;
+  private boolean hasLeft;
 
   /** {@code timeoutMs} counts from the end of the request's wait for the lock, if it has a wait. */
   Attempt(Network network, Servers.Server server, Service.Source<T> source, long timeoutMs) {
@@ -89,7 +89,7 @@ final class Attempt<T> {
     this.onOverdue = onOverdue;
   }
 
-  /** Completes on any thread when the attempt has its connection. */
+  /** Completes when the attempt has its connection. */
   CompletableFuture<Void> sending() {
     return sending;
   }
@@ -120,8 +120,9 @@ final class Attempt<T> {
     hasLeft = false;
     Map<String, Object> fields = request.body();
     byte[] body = fields.isEmpty() ? new byte[0] : Json.write(fields).getBytes(UTF_8);
+    boolean isAcquire = request instanceof Request.Acquire;
     boolean isWait = request.waitMs() > 0;
-    var message = new Message(request.path(), headers(), body, isWait, this::beginSending);
+    var message = new Message(request.path(), headers(), body, isAcquire, isWait, this::beginSending);
     exchange = new Exchange(network, server.route, source.caller(), message);
     if (onOverdue != null) {
       exchange.allowOvertime(limitMs, this::onSilence);

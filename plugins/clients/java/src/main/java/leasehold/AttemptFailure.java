@@ -4,8 +4,6 @@ import java.net.ProtocolException;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.regex.Matcher;
-import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
 /**
@@ -27,10 +25,7 @@ final class AttemptFailure extends RuntimeException {
     TURNED_AWAY
   }
 
-  /** HttpClient reports a proxy's refusal of a tunnel only in the text of an exception. */
-  private static final Pattern TUNNEL_REFUSAL = Pattern.compile("Tunnel failed, got: (\\d{3})");
-
-  /** How many nested causes are examined. HttpClient wraps an error in fewer exceptions. */
+  /** How many nested causes are examined. The JDK's TLS wraps an error in fewer exceptions. */
   private static final int CAUSES_MAX = 8;
 
   private final Kind kind;
@@ -92,10 +87,7 @@ final class AttemptFailure extends RuntimeException {
     if (Tls.isPlainAnswer(error)) {
       return of(Kind.TURNED_AWAY, "the port does not speak TLS: use http:// in its URL", error);
     }
-    Matcher tunnel = TUNNEL_REFUSAL.matcher(String.valueOf(error.getMessage()));
-    return tunnel.matches()
-        ? Optional.of(ofTunnel(Integer.parseInt(tunnel.group(1)), 0))
-        : Optional.empty();
+    return Optional.empty();
   }
 
   private static Optional<AttemptFailure> of(Kind kind, String message, Throwable cause) {

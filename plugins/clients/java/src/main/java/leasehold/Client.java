@@ -1,6 +1,7 @@
 package leasehold;
 
 import java.io.IOException;
+import java.nio.ByteBuffer;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.time.Duration;
@@ -157,7 +158,7 @@ public final class Client implements AutoCloseable {
     private long timeoutMs = DEFAULT_TIMEOUT_MS;
 
     /** Null if calls are not combined. Tests set other limits. */
-    Combiner.Limits combining;
+    Combiner.Limits combining = Combiner.DEFAULT_LIMITS;
 
     Builder(Map<String, String> variables) {
       String listed = variables.getOrDefault("LEASEHOLD_SERVER", "");
@@ -251,9 +252,9 @@ public final class Client implements AutoCloseable {
 
     /**
      * Lets concurrent acquires and releases share a request, which saves CPU time here and in the
-     * service. It is off by default, because a shared request is in no caller's trace, and the
-     * client cannot tell whether an agent traces its calls. A call for which {@link #callHeaders}
-     * supplies a header is always sent separately.
+     * service. It is on by default. A shared request is in no caller's trace, so a call is sent
+     * separately if OpenTelemetry's agent traces it, or if {@link #callHeaders} supplies a header
+     * for it. Turn combining off if you trace calls in another way.
      */
     public Builder combine(boolean isOn) {
       combining = isOn ? Combiner.DEFAULT_LIMITS : null;
@@ -289,8 +290,8 @@ public final class Client implements AutoCloseable {
       try {
         SSLContext trust = tlsFor(endpoints);
         Credential bearer = new Credential(loop, workers, credential, credentialFile);
-        Network network =
-            new Network(loop, workers, new SilentSockets(workers), bearer, trust, proxy, headers);
+        ByteBuffer buffer = ByteBuffer.allocate(Network.READ_BYTES);
+        Network network = new Network(loop, workers, bearer, trust, proxy, headers, buffer);
         Service service = new Transport(network, endpoints, combining);
         return new Client(new Session(loop, workers, service, clientId, timeoutMs, checked));
       } catch (IOException error) {
@@ -309,9 +310,7 @@ public final class Client implements AutoCloseable {
       if (caFile != null) {
         return Tls.trusting(caFile);
       }
-      return endpoints.stream().anyMatch(Endpoint::isTls)
-          ? SSLContext.getDefault()
-          : Tls.trustingNobody();
+      return endpoints.stream().anyMatch(Endpoint::isTls) ? SSLContext.getDefault() : null;
     }
 
     private static boolean isLeftOut(Object value) {

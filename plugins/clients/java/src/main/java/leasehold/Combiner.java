@@ -244,9 +244,8 @@ final class Combiner {
   }
 
   /**
-   * The calls for the next request: the whole queue, up to the size of a batch. Most other clients
-   * send half of the calls, but a request through HttpClient costs too much for that. While the
-   * batches in flight are at their limit, only releases leave the queue.
+   * The calls for the next request: the whole queue, up to the size of a batch. While the batches
+   * in flight are at their limit, only releases leave the queue.
    */
   private List<QueuedCall<?>> nextEntries() {
     boolean hasConnection = openBatches.size() < limits.connectionsMax();

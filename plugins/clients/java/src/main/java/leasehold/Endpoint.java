@@ -80,14 +80,6 @@ record Endpoint(boolean isTls, String host, int port, String authority, String b
     return host.startsWith("[") || IPV4.matcher(host).matches();
   }
 
-  /**
-   * Whether the JDK's HttpClient can use this host name. It refuses a name with an underscore, and
-   * with TLS it fails on a name that ends in a dot.
-   */
-  boolean hasRegularName() {
-    return URI.create(toString()).getHost() != null && !(isTls && host.endsWith("."));
-  }
-
   /** The host as a certificate spells it: without brackets, and without a final dot. */
   String certifiedName() {
     return host.replaceAll("^\\[|]$|\\.$", "");

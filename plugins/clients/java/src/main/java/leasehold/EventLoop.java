@@ -1,5 +1,9 @@
 package leasehold;
 
+import java.io.IOException;
+import java.nio.channels.SelectionKey;
+import java.nio.channels.Selector;
+import java.nio.channels.SocketChannel;
 import java.util.ArrayDeque;
 import java.util.Comparator;
 import java.util.NavigableSet;
@@ -11,10 +15,10 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 
 /**
- * The one thread that runs a client's tasks and timers, so that most of the client's state needs no
- * mutex. Its tasks must never block or run code of the application, because that would delay the
- * renewals. The thread starts on demand and ends when no task or timer is left, so a client that
- * the application drops leaks no thread.
+ * The one thread that runs a client's tasks, timers and sockets, so that most of the client's state
+ * needs no mutex. Its tasks must never block or run code of the application, because that would
+ * delay the renewals. The thread starts on demand and ends when no task or timer is left, so a
+ * client that the application drops leaks no thread.
  *
  * <p>This is not one of the JDK's executors, because a tracing agent instruments those. The agent
  * would pass a caller's trace context on to the renewals, which belong to no caller.
@@ -52,15 +56,31 @@ final class EventLoop implements Executor {
   private final Queue<Runnable> tasks = new ArrayDeque<>();
   private volatile Thread thread;
 
+  /** Null until the running thread has a socket. Without one, the loop needs no file descriptor. */
+  private volatile Selector selector;
+
   @Override
-  public synchronized void execute(Runnable task) {
-    if (thread == null) {
-      start();
+  public void execute(Runnable task) {
+    // Whoever has added an earlier task has already woken the loop.
+    if (addTask(task) == 1 && !isCurrent()) {
+      Selector watching = selector;
+      if (watching == null) {
+        LockSupport.unpark(thread);
+      } else {
+        watching.wakeup();
+      }
     }
-    tasks.add(task);
-    if (!isCurrent()) {
-      LockSupport.unpark(thread);
+  }
+
+  /**
+   * Makes the channel non-blocking, and runs {@code onReady} as a task whenever the channel is
+   * ready for an operation that its key is interested in.
+   */
+  SelectionKey register(SocketChannel channel, Runnable onReady) throws IOException {
+    if (selector == null) {
+      selector = Selector.open();
     }
+    return channel.configureBlocking(false).register(selector, 0, onReady);
   }
 
   boolean isCurrent() {
@@ -103,7 +123,7 @@ final class EventLoop implements Executor {
     do {
       try {
         turn();
-      } catch (RuntimeException | Error fault) {
+      } catch (IOException | RuntimeException | Error fault) {
         recoverFrom(fault);
       }
     } while (isCurrent());
@@ -121,27 +141,33 @@ final class EventLoop implements Executor {
     }
   }
 
-  private void turn() {
-    // A timer fires only if it was due before the tasks ran. So a response that has already arrived
-    // is handled before its timeout, even after a pause of the process.
+  private void turn() throws IOException {
+    // A timer fires only if it was due before the sockets were read. So a response that has already
+    // arrived is handled before its timeout, even after a pause of the process.
     long nowMs = Moment.steadyMs();
+    awaitWork(countTasks() > 0 || timers.isEmpty() ? 0 : timers.first().dueMs - nowMs);
     for (int left = countTasks(); left > 0; left--) {
       takeTask().run();
     }
     fireTimers(nowMs);
-    if (!stopIfIdle()) {
-      sleep();
+    stopIfIdle();
+  }
+
+  /** Sleeps until a task comes, a socket is ready or the time is over. Ready sockets add tasks. */
+  private void awaitWork(long sleepMs) throws IOException {
+    // Clear the interrupt flag. While it is set, no sleep lasts, and the loop would spin.
+    Thread.interrupted();
+    if (selector == null) {
+      LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(sleepMs));
+    } else if (sleepMs > 0) {
+      selector.select(this::onReady, sleepMs);
+    } else {
+      selector.selectNow(this::onReady);
     }
   }
 
-  private void sleep() {
-    // Clear the interrupt flag. While it is set, parkNanos returns at once, and the loop would
-    // spin.
-    Thread.interrupted();
-    if (countTasks() == 0 && !timers.isEmpty()) {
-      LockSupport.parkNanos(
-          TimeUnit.MILLISECONDS.toNanos(timers.first().dueMs - Moment.steadyMs()));
-    }
+  private void onReady(SelectionKey key) {
+    addTask((Runnable) key.attachment());
   }
 
   private void fireTimers(long nowMs) {
@@ -157,6 +183,15 @@ final class EventLoop implements Executor {
     }
   }
 
+  /** Returns how many tasks are queued now. */
+  private synchronized int addTask(Runnable task) {
+    if (thread == null) {
+      start();
+    }
+    tasks.add(task);
+    return tasks.size();
+  }
+
   private synchronized int countTasks() {
     return tasks.size();
   }
@@ -166,14 +201,15 @@ final class EventLoop implements Executor {
   }
 
   /**
-   * Ends the thread if no task or timer is left. Every open request and every idle pool of
-   * connections has a timer, so the loop keeps running while one of those exists.
+   * Ends the thread if no task or timer is left. Every open request and every idle connection
+   * has a timer, so the loop keeps running while one of those exists.
    */
-  private synchronized boolean stopIfIdle() {
-    if (!tasks.isEmpty() || !timers.isEmpty()) {
-      return false;
+  private synchronized void stopIfIdle() throws IOException {
+    if (tasks.isEmpty() && timers.isEmpty()) {
+      try (Selector _ = selector) {
+        selector = null;
+        thread = null;
+      }
     }
-    thread = null;
-    return true;
   }
 }

@@ -1,22 +1,20 @@
 package leasehold;
 
 import java.io.IOException;
-import java.net.InetSocketAddress;
 import java.net.SocketTimeoutException;
-import java.net.URI;
-import java.net.http.HttpRequest;
 import java.util.Map;
+import java.util.Optional;
 import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
 import java.util.function.Consumer;
 
 /**
  * One HTTP request to one server, and its response, with the timeouts for connecting and for the
  * answer. This class knows nothing of locks, and it runs on the event loop.
  *
- * <p>It chooses an IP address, adds the headers, and sends the request through the JDK's HttpClient
- * ({@link HttpPool}). Where HttpClient cannot be used, it sends the request on a socket of its own
- * ({@link SocketTransfer}).
+ * <p>It chooses an IP address, adds the headers, and sends the request on a {@link Connection} from
+ * the route's pool, or on a new one.
  */
 final class Exchange {
   /**
@@ -42,20 +40,15 @@ final class Exchange {
   private final Caller caller;
   private final Message message;
   private final long beganMs = Moment.steadyMs();
-
-  /** The outcome for the user of this exchange. It completes on the event loop. */
   private final CompletableFuture<Response> response = new CompletableFuture<>();
-
-  /** The outcome of the I/O, which completes on any thread and is passed on to the loop. */
-  private final CompletableFuture<Response> transfer = new CompletableFuture<>();
 
   /** Handles a timeout. It fails the exchange, unless {@link #allowOvertime} has replaced it. */
   private Consumer<Throwable> onSilence = response::completeExceptionally;
 
-  private volatile boolean isConnected;
-  private InetSocketAddress address;
-  private HttpPool pool;
-  private boolean mayHaveReused;
+  /** Null until an address is known. */
+  private Route.Pool pool;
+
+  private boolean hasReused;
 
   Exchange(Network network, Route route, Caller caller, Message message) {
     this.network = network;
@@ -75,10 +68,8 @@ final class Exchange {
 
   /** Sends the request. Any failure closes the connection, and so does a cancellation. */
   CompletableFuture<Response> start(long limitMs) {
-    Futures.step(transfer, response, transfer::complete);
-    transfer.whenCompleteAsync(this::onTransferred, network.loop());
     network.loop().unlessDone(response, limitMs, this::timeOut);
-    Futures.step(response, route.addresses.next(), this::send);
+    Futures.step(response, route.addresses.next(), this::connect);
     return response;
   }
 
@@ -100,44 +91,60 @@ final class Exchange {
   boolean wasStale(Throwable error) {
     boolean isBroken = error instanceof IOException && !(error instanceof SocketTimeoutException);
     boolean hasWaited = message.isWait() && Moment.steadyMs() - beganMs > STALE_WAIT_MS;
-    return mayHaveReused && isBroken && !hasWaited;
+    return hasReused && isBroken && !hasWaited;
   }
 
-  /**
-   * Drops the idle connections to the server, by retiring their pools: those take no further
-   * requests, and new pools replace them. It does nothing if this request's pool is already
-   * retired, or each of the many requests that fail on one pool would retire its replacement too.
-   */
+  /** Follows {@link #wasStale}, because the server has probably closed the others too. */
   void dropIdleConnections() {
-    if (pool == null || !pool.isRetired()) {
-      route.dropIdleConnections();
-    }
+    pool.drop();
   }
 
   /** Makes the next request open a new connection, and use another address if the host has one. */
   void distrustRoute() {
-    dropIdleConnections();
-    if (address != null) {
-      route.addresses.passOver(address.getAddress());
+    if (pool != null) {
+      pool.drop();
+      route.addresses.passOver(pool.address.getAddress());
     }
   }
 
-  private void send(Addresses.Choice choice) {
-    address = choice.address();
-    long setUpMs = choice.hasOthers() ? SET_UP_BEFORE_NEXT_MS : SET_UP_MS;
-    network.loop().unlessDone(response, setUpMs, this::timeOutUnlessConnected);
-    Message whole =
-        new Message(
-            message.path(), headers(), message.body(), message.isWait(), this::beginSending);
-    HttpPool.Use use = message.isWait() ? HttpPool.Use.WAITS : HttpPool.Use.OTHERS;
-    pool = choice.isFoundByName() ? route.pool(use).orElse(null) : null;
-    if (pool != null) {
-      mayHaveReused = pool.mayHaveIdleConnections();
-      caller.runInContext(() -> pool.send(whole, transfer));
+  private void connect(Addresses.Choice choice) {
+    pool = route.pool(choice.address());
+    Optional<Connection> idle = pool.take(message.isAcquire());
+    Connection connection = idle.orElseGet(() -> new Connection(network, route.server));
+    response.exceptionally(
+        _ -> {
+          connection.close();
+          return null;
+        });
+    hasReused = idle.isPresent();
+    if (hasReused) {
+      send(connection);
     } else {
-      caller.runInContext(() -> addTraceHeaders(whole.headers()));
-      new SocketTransfer(network, route.server, whole, transfer).start(address);
+      open(connection, choice.hasOthers() ? SET_UP_BEFORE_NEXT_MS : SET_UP_MS);
     }
+  }
+
+  private void open(Connection connection, long setUpMs) {
+    Workers workers = network.workers();
+    Executor handshakes = message.isAcquire() ? workers.acquireHandshakes() : workers.immediate();
+    CompletableFuture<Void> opened = connection.open(pool.address, handshakes);
+    network.loop().unlessDone(CompletableFuture.anyOf(opened, response), setUpMs, this::timeOut);
+    Futures.step(response, opened, _ -> send(connection));
+  }
+
+  private void send(Connection connection) {
+    if (!message.beginSending().getAsBoolean()) {
+      response.cancel(false);
+      return;
+    }
+    Futures.step(
+        response,
+        connection.send(message, headers()),
+        answer -> {
+          // This comes first, so that a request which the answer causes finds the connection.
+          pool.giveBack(connection, message.isAcquire());
+          response.complete(answer);
+        });
   }
 
   private Map<String, String> headers() {
@@ -149,52 +156,11 @@ final class Exchange {
     if (message.body().length > 0) {
       headers.put("Content-Type", "application/json");
     }
-    if (network.proxy() != null && !route.server.isTls()) {
-      headers.putAll(network.proxy().headers());
-    }
     return headers;
-  }
-
-  /**
-   * Adds the trace headers for a request that bypasses HttpClient. OpenTelemetry's agent adds them
-   * to every HttpRequest, even one that is never sent, so they are copied from a dummy request.
-   */
-  private static void addTraceHeaders(Map<String, String> headers) {
-    HttpRequest unsent = HttpRequest.newBuilder(URI.create(Endpoint.SERVER_EXAMPLE)).build();
-    unsent.headers().map().forEach((name, values) -> headers.put(name, String.join(",", values)));
-  }
-
-  private boolean beginSending() {
-    isConnected = true;
-    boolean isWanted = !transfer.isDone() && message.beginSending().getAsBoolean();
-    if (!isWanted) {
-      transfer.cancel(false);
-    }
-    return isWanted;
   }
 
   private SocketTimeoutException silence() {
     return new SocketTimeoutException(
-        address == null ? "DNS lookup timed out" : "no answer from the server in time");
-  }
-
-  private void timeOutUnlessConnected() {
-    if (!isConnected) {
-      timeOut();
-    }
-  }
-
-  private void onTransferred(Response answer, Throwable error) {
-    if (pool != null) {
-      pool.onEnded(error == null);
-    }
-    if (route.isClosed()) {
-      route.dropIdleConnections();
-    }
-    if (error == null) {
-      response.complete(answer);
-    } else {
-      response.completeExceptionally(error);
-    }
+        pool == null ? "DNS lookup timed out" : "no answer from the server in time");
   }
 }

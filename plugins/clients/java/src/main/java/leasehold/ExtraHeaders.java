@@ -40,6 +40,10 @@ final class ExtraHeaders {
     return Map.copyOf(kept);
   }
 
+  static boolean isWellFormed(String name, String value) {
+    return NAME.matcher(name).matches() && VALUE.matcher(value).matches();
+  }
+
   private static void check(String name, String value) {
     if (name == null || !NAME.matcher(name).matches()) {
       throw refusal(name, "is not the name of an HTTP header");

@@ -1,5 +1,6 @@
 package leasehold;
 
+import java.io.IOException;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
@@ -19,6 +20,14 @@ import java.util.function.Supplier;
  * callback throws, which would otherwise go unnoticed and leave the caller waiting.
  */
 final class Futures {
+  interface Action {
+    void run() throws IOException;
+  }
+
+  interface Handler<T> {
+    void accept(T value) throws IOException;
+  }
+
   private Futures() {}
 
   /**
@@ -28,7 +37,7 @@ final class Futures {
   static <T> void step(
       CompletableFuture<?> whole,
       CompletableFuture<T> step,
-      Consumer<T> onValue,
+      Handler<T> onValue,
       Consumer<Throwable> onError) {
     step.whenComplete(
         (value, error) -> {
@@ -43,17 +52,17 @@ final class Futures {
   /**
    * Passes the step's value to the handler. If the step or the handler fails, {@code whole} fails.
    */
-  static <T> void step(CompletableFuture<?> whole, CompletableFuture<T> step, Consumer<T> onValue) {
+  static <T> void step(CompletableFuture<?> whole, CompletableFuture<T> step, Handler<T> onValue) {
     step(whole, step, onValue, whole::completeExceptionally);
   }
 
   /** Runs the action unless {@code whole} is done. If the action throws, {@code whole} fails. */
-  static void within(CompletableFuture<?> whole, Runnable action) {
+  static void within(CompletableFuture<?> whole, Action action) {
     try {
       if (!whole.isDone()) {
         action.run();
       }
-    } catch (RuntimeException | Error error) {
+    } catch (IOException | RuntimeException | Error error) {
       whole.completeExceptionally(error);
     }
   }

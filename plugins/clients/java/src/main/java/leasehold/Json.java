@@ -6,7 +6,6 @@ import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import java.util.regex.Pattern;
-import java.util.stream.Collectors;
 
 /**
  * A parsed JSON value, with a small parser and a writer. The JDK has no JSON library, and the
@@ -107,26 +106,42 @@ record Json(Object value) {
    * quote a lock's name in a message.
    */
   static String write(Object value) {
-    if (value instanceof Map<?, ?> fields) {
-      var pairs =
-          fields.entrySet().stream().map(it -> write(it.getKey()) + ":" + write(it.getValue()));
-      return pairs.collect(Collectors.joining(",", "{", "}"));
-    }
-    if (value instanceof List<?> items) {
-      return items.stream().map(Json::write).collect(Collectors.joining(",", "[", "]"));
-    }
-    return value instanceof String text ? quote(text) : String.valueOf(value);
+    return append(new StringBuilder(), value).toString();
   }
 
-  private static String quote(String text) {
-    StringBuilder quoted = new StringBuilder("\"");
+  private static StringBuilder append(StringBuilder out, Object value) {
+    String comma = "";
+    if (value instanceof Map<?, ?> fields) {
+      out.append('{');
+      for (var field : fields.entrySet()) {
+        append(append(out.append(comma), field.getKey()).append(':'), field.getValue());
+        comma = ",";
+      }
+      return out.append('}');
+    }
+    if (value instanceof List<?> items) {
+      out.append('[');
+      for (Object item : items) {
+        append(out.append(comma), item);
+        comma = ",";
+      }
+      return out.append(']');
+    }
+    return value instanceof String text ? quote(out, text) : out.append(value);
+  }
+
+  private static StringBuilder quote(StringBuilder out, String text) {
+    out.append('"');
     for (char it : text.toCharArray()) {
       // Surrogates are escaped, because encoding to UTF-8 would turn an unpaired surrogate into
       // "?". The request would then name another lock.
-      boolean isPlain = it >= ' ' && it != '"' && it != '\\' && !Character.isSurrogate(it);
-      quoted.append(isPlain ? String.valueOf(it) : String.format("\\u%04x", (int) it));
+      if (it >= ' ' && it != '"' && it != '\\' && !Character.isSurrogate(it)) {
+        out.append(it);
+      } else {
+        out.append("\\u").append(HexFormat.of().toHexDigits(it));
+      }
     }
-    return quoted.append('"').toString();
+    return out.append('"');
   }
 
   /**

@@ -4,16 +4,18 @@ import java.util.Map;
 import java.util.function.BooleanSupplier;
 
 /**
- * An HTTP request, in the form in which {@link Exchange} hands it to a connection.
+ * An HTTP request, in the form in which an {@link Exchange} takes it.
  *
+ * @param isAcquire whether the request is an acquire that goes alone
  * @param isWait whether the request waits for a lock, so that the server may stay silent for long
- * @param beginSending is called on any thread once there is a connection. If it returns false, as
- *     after a cancellation, the request is not sent.
+ * @param beginSending is called once there is a connection. If it returns false, as after a
+ *     cancellation, the request is not sent.
  */
 record Message(
     String path,
     Map<String, String> headers,
     byte[] body,
+    boolean isAcquire,
     boolean isWait,
     BooleanSupplier beginSending) {
   String method() {

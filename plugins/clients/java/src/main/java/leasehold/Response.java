@@ -1,26 +1,18 @@
 package leasehold;
 
-import java.net.http.HttpHeaders;
-import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 
-/** An HTTP response whose body has been read in full. */
-record Response(int status, HttpHeaders headers, byte[] body) {
-  /**
-   * The limit for a response, so that a wrong server cannot fill the heap. It is well above
-   * Leasehold's largest answer, which is a full batch of errors.
-   */
-  static final int BYTES_MAX = 4 << 20;
-
-  static final String TOO_LARGE = "the response is too large";
-
-  /**
-   * The header's value. If the header occurs with different values, they are joined with commas, so
-   * that a comparison with an expected value fails instead of matching just one of them.
-   */
+/**
+ * An HTTP response whose body has been read in full.
+ *
+ * @param headers ignores the case of a name. If a header occurs with different values, they are
+ *     joined with commas, so that a comparison with an expected value fails instead of matching
+ *     just one of them.
+ */
+record Response(int status, Map<String, String> headers, byte[] body) {
   Optional<String> header(String name) {
-    List<String> values = headers.allValues(name).stream().distinct().toList();
-    return values.isEmpty() ? Optional.empty() : Optional.of(String.join(",", values));
+    return Optional.ofNullable(headers.get(name));
   }
 
   /**

@@ -1,90 +1,105 @@
 package leasehold;
 
-import java.util.ArrayList;
-import java.util.EnumMap;
+import java.net.InetSocketAddress;
+import java.util.LinkedHashMap;
 import java.util.List;
-import java.util.Map;
+import java.util.Map.Entry;
 import java.util.Optional;
-import java.util.concurrent.Semaphore;
+import java.util.SequencedMap;
 
 /**
  * What the client needs to reach one server: the IP addresses of the server or of its proxy, and
- * the pools of connections. Only the event loop uses a route once the client is built.
- *
- * <p>Waits for locks and other requests have separate pools ({@link HttpPool.Use}). After a failure
- * a pool is retired: it only finishes its open requests, and a new pool takes the further ones.
+ * the idle connections. Only the event loop uses a route once the client is built.
  */
 final class Route {
-  /**
-   * The limit for the pools of one use (waits, or other requests), retired pools included. A
-   * retired pool keeps its thread while a wait is still open on it. Without a limit, each waiter
-   * could come to have a pool and a thread of its own behind a gateway that fails some of the
-   * requests.
-   */
-  private static final int POOLS_MAX = 4;
+  /** An idle connection is closed after this time. Load balancers often drop one at 60 s. */
+  private static final long IDLE_MS = 50_000;
 
   /**
-   * The pools of one use, of which at most one is not retired. {@code senders} limits how many
-   * worker threads they block together.
+   * The connections to one IP address.
+   *
+   * <p>An acquire reuses only the connections of acquires. Otherwise a burst of them would take
+   * all, and a renewal or a release would have to wait for a new connection and its TLS handshake.
+   *
+   * <p>After a failure the whole pool is dropped, because its other connections may lead to the
+   * same dead node. That includes those in use, which are closed when their requests have ended.
    */
-  private record PoolGroup(List<HttpPool> pools, Semaphore senders) {}
+  final class Pool {
+    final InetSocketAddress address;
+
+    // Each idle connection has the timer that closes it. The last one is used first, so that the
+    // spare connections of a burst expire.
+    private final SequencedMap<Connection, EventLoop.Timer> ofAcquires = new LinkedHashMap<>();
+    private final SequencedMap<Connection, EventLoop.Timer> ofOthers = new LinkedHashMap<>();
+
+    private Pool(InetSocketAddress address) {
+      this.address = address;
+    }
+
+    Optional<Connection> take(boolean isAcquire) {
+      var idle = isAcquire || ofOthers.isEmpty() ? ofAcquires : ofOthers;
+      var last = Optional.ofNullable(idle.pollLastEntry());
+      last.ifPresent(it -> it.getValue().cancel());
+      return last.map(Entry::getKey);
+    }
+
+    /** Takes a connection that has brought its response, and keeps it or closes it. */
+    void giveBack(Connection connection, boolean wasAcquire) {
+      var idle = wasAcquire ? ofAcquires : ofOthers;
+      if (this == current && !isClosed && connection.isReusable()) {
+        idle.put(connection, loop.schedule(IDLE_MS, () -> discard(idle, connection)));
+        connection.watchWhileIdle(() -> discard(idle, connection));
+      } else {
+        connection.close();
+      }
+    }
+
+    /**
+     * A newer pool stays. Otherwise each of the many requests that fail together would drop the
+     * connections that the others have just opened for their retries.
+     */
+    void drop() {
+      current = current == this ? null : current;
+      for (var idle : List.of(ofAcquires, ofOthers)) {
+        List.copyOf(idle.keySet()).forEach(connection -> discard(idle, connection));
+      }
+    }
+
+    private static void discard(SequencedMap<Connection, EventLoop.Timer> idle, Connection old) {
+      old.close();
+      Optional.ofNullable(idle.remove(old)).ifPresent(EventLoop.Timer::cancel);
+    }
+  }
 
   final Endpoint server;
   final Addresses addresses;
 
-  private final Network network;
+  private final EventLoop loop;
 
-  /**
-   * False if the JDK's HttpClient refuses the server's name, or would drop the proxy's password.
-   */
-  private final boolean canUseHttpClient;
+  /** Null if the next request needs a new pool. */
+  private Pool current;
 
-  private final Map<HttpPool.Use, PoolGroup> groups = new EnumMap<>(HttpPool.Use.class);
   private boolean isClosed;
 
   Route(Network network, Endpoint server) {
-    this.network = network;
     this.server = server;
+    loop = network.loop();
     HttpProxy proxy = network.proxy();
     addresses = new Addresses(network, proxy == null ? server : proxy.endpoint());
-    boolean needsTunnelLogin = server.isTls() && proxy != null && !proxy.headers().isEmpty();
-    canUseHttpClient = server.hasRegularName() && !needsTunnelLogin;
   }
 
-  /**
-   * The pool for a new request. It is empty if HttpClient cannot be used or {@link #POOLS_MAX} is
-   * reached, and the request must then be sent by a {@link SocketTransfer}.
-   */
-  Optional<HttpPool> pool(HttpPool.Use use) {
-    PoolGroup group =
-        groups.computeIfAbsent(
-            use, absent -> new PoolGroup(new ArrayList<>(), new Semaphore(use.sendersMax)));
-    List<HttpPool> pools = group.pools();
-    pools.stream().filter(HttpPool::isDead).forEach(HttpPool::retire);
-    pools.removeIf(pool -> pool.isStopped() || pool.isDead());
-    if (canUseHttpClient
-        && pools.size() < POOLS_MAX
-        && pools.stream().allMatch(HttpPool::isRetired)) {
-      pools.add(new HttpPool(network, server, use, group.senders()));
+  /** The pool for a request to this address. It replaces a pool for another address. */
+  Pool pool(InetSocketAddress address) {
+    if (current == null || !current.address.equals(address)) {
+      Optional.ofNullable(current).ifPresent(Pool::drop);
+      current = new Pool(address);
     }
-    return pools.stream().filter(pool -> !pool.isRetired()).findAny();
-  }
-
-  /** Retires the pools that may have idle connections or may be dead, or all pools once closed. */
-  void dropIdleConnections() {
-    groups.values().stream()
-        .flatMap(group -> group.pools().stream())
-        .filter(pool -> isClosed || pool.mayHaveIdleConnections() || pool.mayBeDead())
-        .forEach(HttpPool::retire);
+    return current;
   }
 
   /** Closes the idle connections. Requests still work, but their connections are not kept. */
   void close() {
     isClosed = true;
-    dropIdleConnections();
-  }
-
-  boolean isClosed() {
-    return isClosed;
+    Optional.ofNullable(current).ifPresent(Pool::drop);
   }
 }

@@ -51,7 +51,7 @@ final class Servers {
   private static final long NEVER = Long.MIN_VALUE;
 
   private static final Message PROBE =
-      new Message("/livez", Map.of(), new byte[0], false, () -> true);
+      new Message("/livez", Map.of(), new byte[0], false, false, () -> true);
 
   /** A server, and what the client knows of its health. */
   final class Server {
@@ -168,9 +168,8 @@ final class Servers {
         silentSinceMs = Moment.steadyMs();
       }
       nextProbe.set(Math.max(untilQuietMs(), 0), this::probeIfQuiet);
-      // A refused connection counts too. HttpClient may report a wait's broken connection through
-      // the common ForkJoinPool, so the wait would not notice while the application keeps that
-      // busy.
+      // A refused connection counts too. The node is gone, and if its machine has restarted, a
+      // wait's connection never learns of that.
       if (error instanceof SocketTimeoutException || error instanceof ConnectException) {
         List.copyOf(attempts).stream().filter(Exchange::isWait).forEach(Exchange::hangUp);
       }
@@ -223,8 +222,6 @@ final class Servers {
     this.network = network;
     all = endpoints.stream().map(Server::new).toList();
     current = all.get(0);
-    // The JVM's first HttpClient takes long to load, which must not count against an attempt.
-    current.route.pool(HttpPool.Use.OTHERS);
   }
 
   Server current() {

@@ -59,8 +59,8 @@ interface Service {
     Caller caller();
 
     /**
-     * Is called just before a request is sent, on any thread, and returns whether the request is
-     * still wanted. After true, the request must be assumed to take effect.
+     * Is called just before a request is sent, and returns whether the request is still wanted.
+     * After true, the request must be assumed to take effect.
      */
     default boolean beginSending() {
       return true;

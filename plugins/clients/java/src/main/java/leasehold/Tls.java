@@ -4,7 +4,6 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.ByteArrayInputStream;
 import java.io.IOException;
-import java.net.Socket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
@@ -20,17 +19,16 @@ import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import javax.net.ssl.SNIHostName;
 import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLEngine;
 import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLPeerUnverifiedException;
 import javax.net.ssl.SSLSession;
-import javax.net.ssl.SSLSocket;
-import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 
 /**
- * The client's TLS: which certificate authorities it trusts, the handshake on its own sockets with
- * the check of the server's name, and the recognition of TLS errors that a retry cannot mend.
+ * The client's TLS: which certificate authorities it trusts, the check of the server's name, and
+ * the recognition of TLS errors that a retry cannot mend.
  */
 final class Tls {
   /** The tag of a DNS name among a certificate's alternative names (RFC 5280). */
@@ -64,40 +62,35 @@ final class Tls {
     return context;
   }
 
+  /** Makes the engine for one connection. Its handshake verifies a regular name of the server. */
+  static SSLEngine beginHandshake(SSLContext context, Endpoint server) throws SSLException {
+    SSLEngine engine = context.createSSLEngine(server.certifiedName(), server.port());
+    engine.setUseClientMode(true);
+    if (hasRegularName(server)) {
+      SSLParameters parameters = engine.getSSLParameters();
+      parameters.setEndpointIdentificationAlgorithm("HTTPS");
+      if (!server.isIpAddress()) {
+        parameters.setServerNames(List.of(new SNIHostName(server.certifiedName())));
+      }
+      engine.setSSLParameters(parameters);
+    }
+    engine.beginHandshake();
+    return engine;
+  }
+
   /**
-   * A context for a client whose servers all use plain HTTP. Without a context, HttpClient would
-   * load the JVM's trusted certificates for nothing.
+   * The JDK refuses a name with an underscore whatever the certificate says. For such a name the
+   * handshake checks only the certificate's chain.
    */
-  static SSLContext trustingNobody() throws GeneralSecurityException {
-    SSLContext context = SSLContext.getInstance("TLS");
-    context.init(null, new TrustManager[0], null);
-    return context;
+  private static boolean hasRegularName(Endpoint server) {
+    return !server.host().contains("_");
   }
 
-  /** Makes the handshake of a {@link SocketTransfer}, and verifies the server's name. */
-  static Socket secure(SSLContext context, Socket plain, Endpoint server) throws IOException {
-    String name = server.certifiedName();
-    var socket =
-        (SSLSocket) context.getSocketFactory().createSocket(plain, name, server.port(), true);
-    // The JDK refuses a name with an underscore whatever the certificate says. So the handshake
-    // checks only the certificate's chain, and the name is compared afterwards.
-    if (name.contains("_")) {
-      socket.startHandshake();
-      verifyExactName(socket.getSession(), server);
-      return socket;
+  /** Checks a name that the handshake has not. The certificate must list it without a wildcard. */
+  static void verifyIrregularName(SSLSession session, Endpoint server) throws SSLException {
+    if (hasRegularName(server)) {
+      return;
     }
-    SSLParameters parameters = socket.getSSLParameters();
-    parameters.setEndpointIdentificationAlgorithm("HTTPS");
-    if (!server.isIpAddress()) {
-      parameters.setServerNames(List.of(new SNIHostName(name)));
-    }
-    socket.setSSLParameters(parameters);
-    socket.startHandshake();
-    return socket;
-  }
-
-  /** Checks a name that the JDK cannot verify. The certificate must list it without a wildcard. */
-  private static void verifyExactName(SSLSession session, Endpoint server) throws SSLException {
     var certificate = (X509Certificate) session.getPeerCertificates()[0];
     if (dnsNames(certificate).noneMatch(server.certifiedName()::equalsIgnoreCase)) {
       throw new SSLPeerUnverifiedException(

@@ -176,26 +176,24 @@ final class Transport implements Service {
 
     /** Starts the call's attempt as soon as the call has a turn. */
     void take(Retries<?> call) {
-      synchronized (this) {
-        queued.add(call);
-      }
+      queued.add(call);
       admitNext();
     }
 
-    /** Passes the call's turn on, if the call has one. Any thread may call this method. */
-    synchronized void giveBack(Retries<?> call) {
+    /** Passes the call's turn on, if the call has one. */
+    void giveBack(Retries<?> call) {
       if (taken.remove(call) && !queued.isEmpty()) {
         loop.execute(this::admitNext);
       }
     }
 
     /** Takes the call out of the queue, or gives its turn back. */
-    synchronized void leave(Retries<?> call) {
+    void leave(Retries<?> call) {
       queued.remove(call);
       giveBack(call);
     }
 
-    synchronized int countTaken() {
+    int countTaken() {
       return taken.size();
     }
 
@@ -203,7 +201,7 @@ final class Transport implements Service {
       pickNext().ifPresent(next -> Futures.within(next.result, next::attempt));
     }
 
-    private synchronized Optional<Retries<?>> pickNext() {
+    private Optional<Retries<?>> pickNext() {
       // An OutOfMemoryError may have kept a call that has ended from giving its turn back.
       taken.removeIf(call -> call.result.isDone());
       if (queued.isEmpty() || taken.size() == takenMax) {

@@ -5,6 +5,7 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadFactory;
@@ -14,7 +15,7 @@ import java.util.concurrent.atomic.AtomicLong;
 
 /**
  * The client's thread pools, for all work that may block and so must not run on the event loop: DNS
- * lookups, file reads, HTTP requests and the application's callbacks. Threads start on demand, and
+ * lookups, file reads, TLS handshakes and the application's callbacks. Threads start on demand, and
  * end when they are idle.
  */
 final class Workers {
@@ -36,6 +37,9 @@ final class Workers {
   /** A {@link GrowingPool} stops growing at this size, even if all its tasks block. */
   private static final int THREADS_MAX = 256;
 
+  private static final int CORES =
+      Math.min(Runtime.getRuntime().availableProcessors(), THREADS_MAX);
+
   /**
    * A blocking call that runs on a worker thread.
    *
@@ -50,8 +54,9 @@ final class Workers {
   }
 
   private final EventLoop loop;
-  private final GrowingPool completions = new GrowingPool("leasehold-future");
-  private final GrowingPool waits = new GrowingPool("leasehold-wait");
+  private final GrowingPool completions = new GrowingPool("leasehold-future", 1);
+  private final GrowingPool acquireHandshakes =
+      new GrowingPool("leasehold-handshake", Math.ceilDiv(CORES, 2));
   private final ThreadPoolExecutor immediate =
       new ThreadPoolExecutor(
           0,
@@ -80,9 +85,12 @@ final class Workers {
     return completions;
   }
 
-  /** The pool for HttpClient's tasks, such as TLS handshakes, of requests that wait for a lock. */
-  Executor waits() {
-    return waits;
+  /**
+   * The pool for the TLS handshakes of acquires. They come in bursts, so they get only half of the
+   * cores, and the handshake of a renewal or a release does not queue with them.
+   */
+  Executor acquireHandshakes() {
+    return acquireHandshakes;
   }
 
   /** A pool without a queue, for tasks that must not wait for others, such as reporting a loss. */
@@ -92,6 +100,10 @@ final class Workers {
 
   /** Runs a blocking call on a worker thread, and delivers its outcome on the event loop. */
   <T> BlockingTask<T> offload(Callable<T> call) {
+    return offload(immediate, call);
+  }
+
+  <T> BlockingTask<T> offload(Executor pool, Callable<T> call) {
     CompletableFuture<T> result = new CompletableFuture<>();
     Runnable reporting =
         () -> {
@@ -102,7 +114,9 @@ final class Workers {
             loop.execute(() -> result.completeExceptionally(error));
           }
         };
-    return new BlockingTask<>(result, immediate.submit(reporting));
+    FutureTask<Void> work = new FutureTask<>(reporting, null);
+    pool.execute(work);
+    return new BlockingTask<>(result, work);
   }
 
   /**
@@ -110,23 +124,25 @@ final class Workers {
    * a guard after it has closed the client.
    */
   void retire() {
-    for (ThreadPoolExecutor pool : List.of(completions.pool, waits.pool, immediate)) {
+    for (ThreadPoolExecutor pool : List.of(completions.pool, acquireHandshakes.pool, immediate)) {
       pool.setKeepAliveTime(1, TimeUnit.MILLISECONDS);
     }
   }
 
   /**
-   * A pool that uses one thread for any number of short tasks, so that a burst starts no threads.
+   * A pool that uses a few threads for any number of short tasks, so that a burst starts no more.
    * It adds a thread whenever its queue stalls, so that a blocking task does not stop the others.
    */
   private final class GrowingPool implements Executor {
     private final ThreadPoolExecutor pool;
+    private final int usualThreads;
     private final AtomicLong watchedUntilMs = new AtomicLong(Long.MIN_VALUE);
 
-    GrowingPool(String name) {
+    GrowingPool(String name, int usualThreads) {
+      this.usualThreads = usualThreads;
       pool =
           new ThreadPoolExecutor(
-              1,
+              usualThreads,
               THREADS_MAX,
               IDLE_SECONDS,
               TimeUnit.SECONDS,
@@ -156,7 +172,8 @@ final class Workers {
 
     private void growIfStillFirst(Runnable task) {
       boolean isStalled = pool.getQueue().peek() == task;
-      pool.setCorePoolSize(isStalled ? Math.min(pool.getActiveCount() + 1, THREADS_MAX) : 1);
+      int wanted = isStalled ? pool.getActiveCount() + 1 : usualThreads;
+      pool.setCorePoolSize(Math.min(wanted, THREADS_MAX));
       watchedUntilMs.set(Long.MIN_VALUE);
       watch();
     }

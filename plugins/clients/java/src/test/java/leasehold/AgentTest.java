@@ -3,6 +3,7 @@ package leasehold;
 import static java.time.Duration.ofHours;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
@@ -17,28 +18,29 @@ import java.net.http.HttpResponse.BodyHandlers;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
-import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executors;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
-import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.ValueSource;
 
 /** A web application under OpenTelemetry's agent takes a lock for each request that it gets. */
 @EnabledIfEnvironmentVariable(named = "LEASEHOLD_FULL", matches = "1")
 class AgentTest extends WithServer {
+  /** A burst of this size forms a batch, unless its calls must go alone. */
+  private static final int BURST = Transport.TURNS_MAX;
+
   private final HttpClient browser = HttpClient.newHttpClient();
-  private final Set<String> callersTraces = new HashSet<>();
+  private int visits;
   private Process application;
   private String url;
 
-  private void startApplication(String host) throws IOException {
+  @BeforeEach
+  void startApplication() throws IOException {
     String[] classPath = System.getProperty("java.class.path").split(File.pathSeparator);
     String agent =
         Arrays.stream(classPath)
@@ -51,9 +53,9 @@ class AgentTest extends WithServer {
     for (String signal : List.of("traces", "metrics", "logs")) {
       command.add("-Dotel." + signal + ".exporter=none");
     }
-    command.add("-Djdk.net.hosts.file=" + System.getProperty("jdk.net.hosts.file"));
+    command.add("-Dotel.propagators=tracecontext,baggage,ottrace");
     command.addAll(List.of("-cp", String.join(File.pathSeparator, classPath)));
-    command.addAll(List.of(Application.class.getName(), "http://" + host + ":" + server.port()));
+    command.addAll(List.of(Application.class.getName(), server.url()));
     application =
         new ProcessBuilder(command).redirectError(ProcessBuilder.Redirect.DISCARD).start();
     BufferedReader output = application.inputReader();
@@ -65,10 +67,8 @@ class AgentTest extends WithServer {
     application.destroyForcibly();
   }
 
-  @ParameterizedTest
-  @ValueSource(strings = {"locks.test", "app_locks_1"})
-  void eachAttemptHasItsCallersTraceAndARenewalOrARepeatHasNone(String host) throws Exception {
-    startApplication(host);
+  @Test
+  void eachAttemptHasItsCallersTraceAndARenewalOrARepeatHasNone() throws Exception {
     String first = visit("/acquire/a");
     expect(first).refuse(503, "no_leader");
     expect(first).refuse(409, "wait_timeout");
@@ -88,19 +88,44 @@ class AgentTest extends WithServer {
   }
 
   @Test
-  void waitersBeyondThoseWithAWorkerHaveTheirTraceToo() throws Exception {
-    startApplication("127.0.0.1");
-    for (int n = 0; n < HttpPool.Use.WAITS.sendersMax + 2; n++) {
-      expect(visit("/acquire/" + n));
+  void onlyCallsOutsideATraceAreCombined() throws Exception {
+    String trace = visit("/burst/traced");
+    List<ScriptedServer.Call> traced = new ArrayList<>();
+    for (int n = 0; n < BURST; n++) {
+      traced.add(expect(trace));
+      assertEquals("/v1/acquire-lock", traced.getLast().path());
     }
+    for (var call : traced) {
+      call.grant();
+    }
+
+    visit("/burst-outside/untraced");
+    int combined = 0;
+    for (int calls = 0; calls < BURST; ) {
+      var call = expectNoCaller();
+      int operations = call.body().list("operations").size();
+      combined += operations;
+      calls += Math.max(operations, 1);
+    }
+    assertTrue(combined > 0);
+  }
+
+  /** The format ottrace copies baggage into a header without escaping it. */
+  @Test
+  void baggageIsPassedOnUnlessItHasALineBreak() throws Exception {
+    var call = expect(visit("/acquire/a", "baggage", "good=1,bad=1%0D%0AForged%3A%201"));
+    assertEquals("1", call.headers().get("ot-baggage-good"));
+    assertFalse(call.headers().containsKey("Forged"));
   }
 
   /** Returns the id of the visit's trace. */
-  private String visit(String path) {
-    String trace = "%032x".formatted(callersTraces.size() + 1);
-    callersTraces.add(trace);
+  private String visit(String path, String... headers) {
+    String trace = "%032x".formatted(++visits);
     HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(url + path));
     request.header("traceparent", "00-" + trace + "-0000000000000001-01");
+    if (headers.length > 0) {
+      request.headers(headers);
+    }
     // A GET would be repeated when the application fails.
     request.POST(HttpRequest.BodyPublishers.noBody());
     browser.sendAsync(request.build(), BodyHandlers.discarding());
@@ -113,10 +138,9 @@ class AgentTest extends WithServer {
     return call;
   }
 
-  /** The agent begins a new trace for such a request. */
   private ScriptedServer.Call expectNoCaller() throws InterruptedException {
     var call = server.next();
-    assertFalse(callersTraces.contains(traceOf(call)));
+    assertFalse(call.headers().containsKey("traceparent"), call::toString);
     return call;
   }
 
@@ -134,6 +158,10 @@ class AgentTest extends WithServer {
       web.setExecutor(Executors.newCachedThreadPool());
       web.createContext("/acquire/", visit -> acquire(client, lockOf(visit)));
       web.createContext("/release/", visit -> release(lockOf(visit)));
+      web.createContext("/burst/", visit -> burst(client, lockOf(visit)));
+      // The agent passes no trace on to a plain thread.
+      web.createContext(
+          "/burst-outside/", visit -> new Thread(() -> burst(client, lockOf(visit))).start());
       web.start();
       System.out.println(web.getAddress().getPort());
     }
@@ -147,6 +175,12 @@ class AgentTest extends WithServer {
         guard(name).complete(client.lock(name).waitUpTo(ofHours(1)).acquire());
       } catch (InterruptedException interrupt) {
         throw new IOException(interrupt);
+      }
+    }
+
+    private static void burst(Client client, String prefix) {
+      for (int n = 0; n < BURST; n++) {
+        client.lock(prefix + n).acquireAsync();
       }
     }
 

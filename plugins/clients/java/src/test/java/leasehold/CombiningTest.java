@@ -61,18 +61,67 @@ class CombiningTest extends WithServer {
   }
 
   @Test
-  void callsGoAloneByDefaultAndWithTheOptionOnlyIfTheyHaveNoCompany() throws Exception {
+  void callsWithCompanyAreCombinedUnlessThatIsTurnedOff() throws Exception {
     use(Client.builder().servers(server.url()));
     askTogether("a", "b", "c");
-    expectAlone("a", "b", "c");
-
-    use(Client.builder().servers(server.url()).combine(true).combine(false));
-    askTogether("a", "b", "c");
-    expectAlone("a", "b", "c");
-
-    use(Client.builder().servers(server.url()).combine(true));
-    askTogether("a", "b", "c");
     assertEquals(Set.of("a", "[b, c]"), nextCalls(2).keySet());
+
+    use(Client.builder().servers(server.url()).combine(false));
+    askTogether("a", "b", "c");
+    expectAlone("a", "b", "c");
+  }
+
+  @Test
+  void aCombinedAcquireKeepsItsHoldTarget() throws Exception {
+    together(
+        () -> List.of(locks.lock("a").holdTarget(ofSeconds(3)).acquireAsync(), ask("plain")));
+    List<Json> operations = expectBatch("a", "plain").body().list("operations");
+    assertEquals(3_000, operations.get(0).number("hold_target_ms"));
+    assertEquals(Json.EMPTY, operations.get(1).get("hold_target_ms"));
+  }
+
+  @Test
+  void theAcquireOfAJobGoesAlone() throws Exception {
+    fillRoom();
+    onThread(() -> locks.lock("job").period("today").runIfFree(ofMinutes(1), _ -> {}));
+    assertEquals("today", expectAlone("job").get("job").body().get("job").text("period"));
+  }
+
+  @ParameterizedTest
+  @CsvSource({"false,succeeded", "true,failed"})
+  void theCombinedReleaseOfAJobKeepsItsOutcome(boolean fails, String outcome) throws Exception {
+    var work = new CompletableFuture<Void>();
+    onThread(
+        () ->
+            locks
+                .lock("job")
+                .runIfFree(
+                    ofMinutes(1),
+                    guard -> {
+                      work.join();
+                      if (fails) {
+                        guard.fail();
+                      }
+                    }));
+    server.next().grant();
+    List<Call> young = fillRoom();
+    ask("a");
+    work.complete(null);
+    awaitQueued(2);
+    young.get(0).grant();
+    Json release = expectBatch("job", "a").body().list("operations").get(0);
+    assertEquals(outcome, release.text("outcome"));
+  }
+
+  @Test
+  void theReleaseOfFailedWorkGoesAloneWithItsOutcome() throws Exception {
+    Guard guard = hold("a");
+    fillRoom();
+    guard.fail();
+    guard.closeAsync();
+    Call release = server.next();
+    assertEquals(RELEASE, release.path());
+    assertEquals("failed", release.headers().get("Work-Outcome"));
   }
 
   @Test
@@ -356,7 +405,7 @@ class CombiningTest extends WithServer {
   void aBatchThatFindsNoServerNeedsNoCleanUp() throws Exception {
     // The server never answers the handshake, so nothing is sent.
     Client.Builder builder = Client.builder().servers("https://127.0.0.1:" + server.port());
-    use(builder.combine(true).timeout(ofSeconds(1)));
+    use(builder.timeout(ofSeconds(1)));
     askTogether("a", "b", "c");
     asked.values().forEach(call -> failure(UnavailableException.class, call));
     assertTrue(locks.close(ofSeconds(30)));
@@ -500,6 +549,15 @@ class CombiningTest extends WithServer {
     long untilMs = pausedUntilMs.getLong(combiner);
     assertTrue(beforeMs + pauseMs <= untilMs && untilMs <= Moment.steadyMs() + pauseMs);
     pausedUntilMs.setLong(combiner, untilMs - pauseMs);
+  }
+
+  /** Another thread makes the call, and nothing but the queue shows that it has arrived. */
+  private void awaitQueued(int count) throws Exception {
+    Object combiner = field(Transport.class, "combiner").get(session.service);
+    Set<?> queue = (Set<?>) field(Combiner.class, "queue").get(combiner);
+    while (CompletableFuture.supplyAsync(queue::size, loop).get() < count) {
+      assertNoRequest();
+    }
   }
 
   private static Field field(Class<?> owner, String name) throws NoSuchFieldException {

@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -16,7 +17,10 @@ import java.net.ServerSocket;
 import java.net.Socket;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.security.GeneralSecurityException;
 import java.security.KeyStore;
+import java.security.cert.CertificateException;
+import java.security.cert.X509Certificate;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Base64;
@@ -25,11 +29,16 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.atomic.AtomicBoolean;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLSocket;
+import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
+import javax.net.ssl.X509TrustManager;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
@@ -40,10 +49,12 @@ import org.junit.jupiter.params.provider.ValueSource;
 /** The names are in the file {@code hosts} among the test resources. */
 class ConnectionsTest extends WithServer {
   private static final String PASSWORD = "only-for-tests";
+  private static final int WAITERS = 48;
 
   @TempDir static Path directory;
   private static SSLContext serverTls;
   private static SSLContext clientTls;
+  private static X509TrustManager trustedByAll;
   private static Path caFile;
 
   /** Keytool refuses an underscore in a name, so it gets the extension in DER. */
@@ -65,6 +76,7 @@ class ConnectionsTest extends WithServer {
     var trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
     trust.init(store);
     serverTls.init(keys.getKeyManagers(), trust.getTrustManagers(), null);
+    trustedByAll = (X509TrustManager) trust.getTrustManagers()[0];
     clientTls = SSLContext.getInstance("TLS");
     clientTls.init(keys.getKeyManagers(), trust.getTrustManagers(), null);
     String encoded =
@@ -152,20 +164,182 @@ class ConnectionsTest extends WithServer {
     secure.close(Duration.ZERO);
   }
 
+  /** A manager of trust that blocks stands for handshakes that take all of their threads' time. */
+  @ParameterizedTest
+  @CsvSource({"0,TLSv1.3", "1,TLSv1.2"})
+  void aBurstOfHandshakesDelaysNoRenewalAndNoRelease(int waitHours, String protocol)
+      throws Exception {
+    server.useTls(serverTls, protocol);
+    var stuck = new CompletableFuture<Void>();
+    var end = new CompletableFuture<Void>();
+    var isBurst = new AtomicBoolean();
+    Runnable check =
+        () -> {
+          String thread = Thread.currentThread().getName();
+          // Only the threads without a queue may be used by a renewal or a release.
+          if (isBurst.get() && !thread.equals("leasehold-worker")) {
+            stuck.complete(null);
+            end.join();
+          }
+        };
+    Client secure = named("https", "locks.test").sslContext(checkingTrustWith(check)).build();
+    try {
+      var first = secure.lock("a").acquireAsync();
+      var acquire = server.next();
+      // A handshake that resumes a session checks no certificate. Another context resumes none.
+      server.useTls(clientTls, protocol);
+      isBurst.set(true);
+      for (int n = 0; n < 100; n++) {
+        secure.lock("n" + n).waitUpTo(ofHours(waitHours)).acquireAsync();
+      }
+      stuck.get();
+
+      // So each of the next two requests needs a handshake of its own.
+      acquire.grantAndExpectRenewal("Connection: close");
+      var renewal = server.next();
+      assertEquals("/v1/renew-lock", renewal.path());
+      first.get().closeAsync();
+      server.next().confirmRelease();
+    } finally {
+      secure.close(Duration.ZERO);
+      end.complete(null);
+    }
+  }
+
   @Test
-  void aWaitLeavesTheLastIdleConnectionToRenewals() throws Exception {
-    var guard = client.lock("a").acquireAsync();
-    var first = server.next();
-    first.grant();
+  void aRenewalNeedsNoCarrierOfVirtualThreads() throws Exception {
+    server.useTls(serverTls, "TLSv1.3");
+    Client secure = named("https", "locks.test").caFile(caFile).build();
+    secure.lock("a").acquireAsync();
+    var acquire = server.next();
+    var isOver = new AtomicBoolean();
+    var spinning = new Semaphore(0);
+    int carriers = Runtime.getRuntime().availableProcessors();
+    try {
+      for (int n = 0; n < carriers; n++) {
+        Thread.startVirtualThread(
+            () -> {
+              spinning.release();
+              while (!isOver.get()) {
+                Thread.onSpinWait();
+              }
+            });
+      }
+      spinning.acquire(carriers);
+      acquire.grantAndExpectRenewal("Connection: close");
+      server.next().confirmRenewal();
+    } finally {
+      isOver.set(true);
+      secure.close(Duration.ZERO);
+    }
+  }
+
+  /** With TLS 1.2 that is a second handshake, and with TLS 1.3 a change of keys. */
+  @ParameterizedTest
+  @ValueSource(strings = {"TLSv1.2", "TLSv1.3"})
+  void aServerMayRenewItsKeysDuringARequest(String protocol) throws Exception {
+    server.useTls(serverTls, protocol);
+    Client secure = named("https", "locks.test").caFile(caFile).build();
+    var guard = secure.lock("a").acquireAsync();
+    var acquire = server.next();
+    var socket = (SSLSocket) acquire.socket();
+    var renewed = new CompletableFuture<Void>();
+    socket.addHandshakeCompletedListener(_ -> renewed.complete(null));
+    socket.startHandshake();
+    if (protocol.equals("TLSv1.2")) {
+      renewed.get();
+    }
+    acquire.grant();
+    guard.get().closeAsync();
+    assertSame(socket, server.next().socket());
+    secure.close(Duration.ZERO);
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"http", "https"})
+  void aRequestMayBeLargerThanTheBuffersOfItsSocket(String scheme) throws Exception {
+    if (scheme.equals("https")) {
+      server.useTls(serverTls, "TLSv1.3");
+    }
+    Client locks = named(scheme, "locks.test").caFile(caFile).build();
+    String note = "x".repeat(8 << 20);
+    locks.lock("a").metadata(Map.of("note", note)).waitUpTo(ofHours(1)).acquireAsync();
+    assertEquals(note.length(), server.next().body().get("metadata").text("note").length());
+    locks.close(Duration.ZERO);
+  }
+
+  @Test
+  void anAcquireLeavesTheIdleConnectionsOfOtherRequestsAlone() throws Exception {
+    var closed = held(client).closeAsync();
+    var release = server.next();
+    release.confirmRelease();
+    closed.get();
+    client.lock("b").acquireAsync();
+    assertNotEquals(release.socket(), server.next().socket());
+    client.leaderAsync("b");
+    assertSame(release.socket(), server.next().socket());
+  }
+
+  @Test
+  void theFirstStaleConnectionDropsAllIdleOnes() throws Exception {
+    List<ScriptedServer.Call> idle = leaveIdleConnections(8);
+    var guard = client.lock("next").acquireAsync();
+    server.next().socket().close();
+    var retry = server.next();
+    assertTrue(idle.stream().noneMatch(call -> call.socket() == retry.socket()));
+    retry.grant();
     guard.get();
-    client.lock("b").waitUpTo(ofHours(1)).acquireAsync();
-    assertNotEquals(first.socket(), server.next().socket());
+    for (var call : idle) {
+      server.awaitHangUp(call);
+    }
+  }
+
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void anIdleConnectionIsClosedOnceTheServerEndsItOrSpeaksUnasked(boolean speaks) throws Exception {
+    List<ScriptedServer.Call> idle = leaveIdleConnections(2);
+    var last = idle.getLast();
+    if (speaks) {
+      last.answer(408, Map.of());
+    } else {
+      last.socket().shutdownOutput();
+    }
+    server.awaitHangUp(last);
+    client.lock("next").acquireAsync();
+    assertSame(idle.getFirst().socket(), server.next().socket());
+  }
+
+  @Test
+  void everyWaiterNoticesItsBrokenConnectionWhileTheCommonPoolIsBusy() throws Exception {
+    var gate = new Semaphore(0);
+    var busy = new Semaphore(0);
+    int threads = ForkJoinPool.getCommonPoolParallelism();
+    try {
+      for (int n = 0; n < threads; n++) {
+        ForkJoinPool.commonPool()
+            .execute(
+                () -> {
+                  busy.release();
+                  gate.acquireUninterruptibly();
+                });
+      }
+      busy.acquire(threads);
+      ScriptedServer.Call last = null;
+      for (int n = 0; n < Transport.WAITING_TURNS_MAX; n++) {
+        client.lock("a").waitUpTo(ofHours(1)).acquireAsync();
+        last = server.next();
+      }
+      last.socket().close();
+      // A timeout would end the other waits too, and the first of them would come back first.
+      assertEquals(last.body().text("request_id"), server.next().body().text("request_id"));
+    } finally {
+      gate.release(threads);
+    }
   }
 
   @ParameterizedTest
   @CsvSource({"http,locks.test", "https,app_locks_1"})
   void waitersTakeNoThreadEachAndAllGetTheirAnswer(String scheme, String host) throws Exception {
-    int count = 3 * HttpPool.Use.WAITS.sendersMax;
     if (scheme.equals("https")) {
       server.useTls(serverTls, "TLSv1.3");
     }
@@ -173,11 +347,11 @@ class ConnectionsTest extends WithServer {
     Set<Thread> before = Thread.getAllStackTraces().keySet();
     List<CompletableFuture<Guard>> guards = new ArrayList<>();
     List<ScriptedServer.Call> waits = new ArrayList<>();
-    for (int n = 0; n < count; n++) {
+    for (int n = 0; n < WAITERS; n++) {
       guards.add(locks.lock("a").waitUpTo(ofHours(1)).acquireAsync());
       waits.add(server.next());
     }
-    assertFewerOccupiedThreads(before, count);
+    assertFewOccupiedThreads(before);
     for (var wait : waits) {
       wait.grant();
     }
@@ -188,16 +362,15 @@ class ConnectionsTest extends WithServer {
   /** So it is behind a gateway that has one bad server among good ones. */
   @Test
   void waitersTakeNoThreadEachWhileOthersFail() throws Exception {
-    int count = 3 * HttpPool.Use.WAITS.sendersMax;
     Set<Thread> before = Thread.getAllStackTraces().keySet();
     List<CompletableFuture<Guard>> guards = new ArrayList<>();
     List<ScriptedServer.Call> waits = new ArrayList<>();
-    for (int n = 0; n < count; n++) {
+    for (int n = 0; n < WAITERS; n++) {
       guards.add(client.lock("a").waitUpTo(ofHours(1)).acquireAsync());
       server.next().refuse(503, "no_leader");
       waits.add(server.next());
     }
-    assertFewerOccupiedThreads(before, count);
+    assertFewOccupiedThreads(before);
     for (var wait : waits) {
       wait.grant();
     }
@@ -220,13 +393,7 @@ class ConnectionsTest extends WithServer {
 
   @Test
   void aFailureDropsAllIdleConnections() throws Exception {
-    var guards = List.of(client.lock("a").acquireAsync(), client.lock("b").acquireAsync());
-    var calls = List.of(server.next(), server.next());
-    for (var call : calls) {
-      call.grant();
-    }
-    Futures.all(guards).get();
-
+    var calls = leaveIdleConnections(2);
     client.lock("c").acquireAsync();
     server.next().refuse(503, "no_leader");
     Socket retry = server.next().socket();
@@ -267,35 +434,22 @@ class ConnectionsTest extends WithServer {
     }
   }
 
-  /** An interrupt ends the thread of an HttpClient as a full heap does. */
   @Test
-  void aWaitSucceedsAfterAnHttpClientHasDiedWithoutAnAnswer() throws Exception {
+  void anInterruptOfTheClientsThreadsEndsNoRequest() throws Exception {
     Set<Thread> before = Thread.getAllStackTraces().keySet();
-    LockRequest request = client.lock("a").waitUpTo(ofHours(1));
-    var first = request.acquireAsync();
-    server.next();
-    first.cancel(false);
-    server.next().refuse(403, "forbidden");
-    List<Thread> selectors =
-        clientThreadsSince(before).stream()
-            .filter(thread -> thread.getName().endsWith("SelectorManager"))
-            .toList();
-    assertFalse(selectors.isEmpty());
-    for (Thread selector : selectors) {
-      selector.interrupt();
-      selector.join();
-    }
-
-    var second = request.acquireAsync();
-    server.next().grant();
-    assertEquals(7, second.get().token());
+    var guard = client.lock("a").waitUpTo(ofHours(1)).acquireAsync();
+    var wait = server.next();
+    clientThreadsSince(before).forEach(Thread::interrupt);
+    wait.grant();
+    guard.get().closeAsync();
+    assertSame(wait.socket(), server.next().socket());
   }
 
   @Test
   void aClosedClientLeavesNoThread() throws Exception {
     Set<Thread> before = Thread.getAllStackTraces().keySet();
     var closed = held(client).closeAsync();
-    // This retires the first pool.
+    // This drops the first pool.
     server.next().refuse(503, "no_leader");
     server.next().confirmRelease();
     closed.get();
@@ -309,19 +463,59 @@ class ConnectionsTest extends WithServer {
     }
   }
 
+  /** Returns the last request of each connection, in the order in which they became idle. */
+  private List<ScriptedServer.Call> leaveIdleConnections(int count) throws Exception {
+    List<CompletableFuture<Guard>> guards = new ArrayList<>();
+    List<ScriptedServer.Call> calls = new ArrayList<>();
+    for (int n = 0; n < count; n++) {
+      guards.add(client.lock("n" + n).acquireAsync());
+      calls.add(server.next());
+    }
+    for (int n = 0; n < count; n++) {
+      calls.get(n).grant();
+      guards.get(n).get();
+    }
+    return calls;
+  }
+
+  private static SSLContext checkingTrustWith(Runnable check) throws GeneralSecurityException {
+    var manager =
+        new X509TrustManager() {
+          @Override
+          public void checkServerTrusted(X509Certificate[] chain, String type)
+              throws CertificateException {
+            check.run();
+            trustedByAll.checkServerTrusted(chain, type);
+          }
+
+          @Override
+          public void checkClientTrusted(X509Certificate[] chain, String type) {
+            throw new UnsupportedOperationException();
+          }
+
+          @Override
+          public X509Certificate[] getAcceptedIssuers() {
+            return trustedByAll.getAcceptedIssuers();
+          }
+        };
+    SSLContext context = SSLContext.getInstance("TLS");
+    context.init(null, new TrustManager[] {manager}, null);
+    return context;
+  }
+
   /** A busy machine makes the client start spare workers, which then idle for a while. */
-  private static void assertFewerOccupiedThreads(Set<Thread> before, int count) {
+  private static void assertFewOccupiedThreads(Set<Thread> before) {
     List<String> occupied =
         clientThreadsSince(before).stream()
             .filter(thread -> thread.getState() != Thread.State.TIMED_WAITING)
             .map(thread -> thread.getName() + " " + thread.getState())
             .toList();
-    assertTrue(occupied.size() < count, occupied.toString());
+    assertTrue(occupied.size() < WAITERS / 4, occupied.toString());
   }
 
   private static List<Thread> clientThreadsSince(Set<Thread> before) {
     return Thread.getAllStackTraces().keySet().stream()
-        .filter(thread -> thread.getName().matches("(leasehold|HttpClient)-.*"))
+        .filter(thread -> thread.getName().startsWith("leasehold-"))
         .filter(thread -> !before.contains(thread))
         .toList();
   }
@@ -337,7 +531,7 @@ class ConnectionsTest extends WithServer {
   }
 
   private Client.Builder named(String scheme, String host) {
-    return Client.builder().servers(scheme + "://" + host + ":" + server.port());
+    return Client.builder().servers(scheme + "://" + host + ":" + server.port()).combine(false);
   }
 
   private static String dnsName(String name) {

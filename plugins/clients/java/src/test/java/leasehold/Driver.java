@@ -87,7 +87,6 @@ final class Driver {
     Logger.getLogger("").getHandlers()[0].setLevel(Level.ALL);
     Client.Builder builder =
         Client.builder().timeout(ofMillis(Long.parseLong(System.getenv("TIMEOUT_MS"))));
-    builder.combine(true);
     builder.callHeaders(
         () -> TRACE.get().isEmpty() ? Map.of() : Map.of("traceparent", TRACE.get()));
     Optional.ofNullable(System.getenv("PROXY")).ifPresent(builder::proxy);

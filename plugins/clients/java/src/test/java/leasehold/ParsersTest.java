@@ -3,13 +3,15 @@ package leasehold;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import java.io.ByteArrayInputStream;
 import java.io.EOFException;
 import java.io.IOException;
 import java.net.ProtocolException;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
@@ -26,9 +28,44 @@ class ParsersTest {
         "HTTP/1.0 200 OK||aé"
       })
   void aBodyHasALengthOrChunksOrEndsWithTheConnection(String text) throws IOException {
-    Response response = read(text);
-    assertEquals(200, response.status());
-    assertEquals("aé", new String(response.body(), UTF_8));
+    for (int pieceBytes = 1; pieceBytes <= bytesOf(text).length; pieceBytes++) {
+      Response response = read(text, pieceBytes);
+      assertEquals(200, response.status());
+      assertEquals("aé", new String(response.body(), UTF_8));
+    }
+  }
+
+  @ParameterizedTest
+  @CsvSource(
+      delimiter = '=',
+      value = {
+        "HTTP/1.1 200 OK|Content-Length: 1||a = true",
+        "HTTP/1.1 200 OK|Content-Length: 0|| = true",
+        "HTTP/1.1 204 No Content|| = true",
+        "HTTP/1.1 304 Not Modified|Content-Length: 9|| = true",
+        "HTTP/1.1 200 OK|Transfer-Encoding: chunked||1|a|0|Trailer: 1|| = true",
+        "HTTP/1.1 103 Hints|Connection: close||HTTP/1.1 204 No Content|| = true",
+        "HTTP/1.1 200 OK|Content-Length: 1||ab = false",
+        "HTTP/1.1 204 No Content|connection: TE, Close|| = false",
+        "HTTP/1.0 200 OK|Content-Length: 1||a = false"
+      })
+  void aResponseEndsWithoutAHangUpAndSaysWhetherAnotherMayFollow(String text, boolean allowsReuse)
+      throws IOException {
+    var reader = new ResponseReader(false);
+    assertTrue(reader.take(bytesOf(text)).isPresent());
+    assertEquals(allowsReuse, reader.allowsReuse());
+  }
+
+  @Test
+  void aChunkedResponseEndsOnlyAfterItsTrailer() throws IOException {
+    var reader = new ResponseReader(false);
+    assertTrue(reader.take(bytesOf("HTTP/1.1 200 OK|Transfer-Encoding: chunked||0|")).isEmpty());
+    assertTrue(reader.take(bytesOf("|")).isPresent());
+  }
+
+  @Test
+  void theAnswerToConnectEndsWithItsHead() throws IOException {
+    assertTrue(new ResponseReader(true).take(bytesOf("HTTP/1.1 200 OK||")).isPresent());
   }
 
   @Test
@@ -50,10 +87,12 @@ class ParsersTest {
     assertThrows(ProtocolException.class, () -> read(text));
   }
 
-  @ParameterizedTest
-  @ValueSource(strings = {"HTTP/1.1 200 OK||", "HTTP/1.1 200 OK|Name: "})
-  void anEndlessResponseIsRefused(String start) {
-    assertThrows(ProtocolException.class, () -> read(start + "x".repeat(Response.BYTES_MAX)));
+  @Test
+  void anEndlessResponseIsRefused() {
+    String body = "HTTP/1.1 200 OK||" + "x".repeat(ResponseReader.BYTES_MAX);
+    assertThrows(ProtocolException.class, () -> read(body));
+    String head = "HTTP/1.1 200 OK|" + "a: b|".repeat(ResponseReader.HEAD_BYTES_MAX);
+    assertThrows(ProtocolException.class, () -> read(head));
   }
 
   @Test
@@ -93,7 +132,23 @@ class ParsersTest {
   }
 
   private static Response read(String text) throws IOException {
-    byte[] bytes = text.replace("|", "\r\n").getBytes(UTF_8);
-    return new ResponseReader(new ByteArrayInputStream(bytes)).read();
+    return read(text, Network.READ_BYTES);
+  }
+
+  /** The last piece is empty, as when the server hangs up. */
+  private static Response read(String text, int pieceBytes) throws IOException {
+    byte[] bytes = bytesOf(text);
+    var reader = new ResponseReader(false);
+    Optional<Response> response = Optional.empty();
+    for (int start = 0; response.isEmpty(); ) {
+      int end = Math.min(start + pieceBytes, bytes.length);
+      response = reader.take(Arrays.copyOfRange(bytes, start, end));
+      start = end;
+    }
+    return response.get();
+  }
+
+  private static byte[] bytesOf(String text) {
+    return text.replace("|", "\r\n").getBytes(UTF_8);
   }
 }

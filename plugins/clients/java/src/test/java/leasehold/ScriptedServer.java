@@ -15,6 +15,7 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.TreeMap;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
@@ -43,7 +44,11 @@ final class ScriptedServer implements AutoCloseable {
       String head =
           "HTTP/1.1 %s X\r\n%sContent-Length: %s\r\n\r\n"
               .formatted(status, extra, text.getBytes(UTF_8).length);
-      socket.getOutputStream().write((head + text).getBytes(UTF_8));
+      write(head + text);
+    }
+
+    void write(String raw) throws IOException {
+      socket.getOutputStream().write(raw.getBytes(UTF_8));
     }
 
     void grant() throws IOException {
@@ -91,7 +96,8 @@ final class ScriptedServer implements AutoCloseable {
   /** Ports stay taken, so that the late clean-up of one test cannot reach the server of another. */
   private static final List<ServerSocket> RETIRED = new CopyOnWriteArrayList<>();
 
-  private final ServerSocket listener = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"));
+  private final ServerSocket listener =
+      new ServerSocket(0, 256, InetAddress.getByName("127.0.0.1"));
   private final BlockingQueue<Call> calls = new LinkedBlockingQueue<>();
   private final BlockingQueue<Call> probes = new LinkedBlockingQueue<>();
   private final List<Socket> sockets = new CopyOnWriteArrayList<>();
@@ -203,7 +209,7 @@ final class ScriptedServer implements AutoCloseable {
     InputStream input = new BufferedInputStream(socket.getInputStream());
     while (true) {
       String first = readLine(input);
-      Map<String, String> headers = new HashMap<>();
+      Map<String, String> headers = new TreeMap<>(String.CASE_INSENSITIVE_ORDER);
       for (String line = readLine(input); !line.isEmpty(); line = readLine(input)) {
         String[] pair = line.split(": ", 2);
         headers.put(pair[0], pair[1]);

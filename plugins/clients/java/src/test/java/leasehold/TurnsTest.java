@@ -14,7 +14,6 @@ import java.util.concurrent.CompletableFuture;
 import leasehold.ScriptedServer.Call;
 import org.junit.jupiter.api.Test;
 
-/** The client does not combine here, as by default. */
 class TurnsTest extends WithServer {
   private final List<CompletableFuture<Guard>> asked = new ArrayList<>();
 
@@ -106,12 +105,7 @@ class TurnsTest extends WithServer {
     inHandler.get();
     try {
       withoutWait.refuse(503, "outcome_unknown");
-      // The JDK sends the head of the retry before it asks for the body.
-      Call next = server.next();
-      while (!next.body().isObject()) {
-        next = server.next();
-      }
-      next.confirmWithdrawal();
+      server.next().confirmWithdrawal();
     } finally {
       checked.complete(null);
     }

@@ -12,10 +12,10 @@ import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import org.junit.jupiter.api.AfterEach;
 
-/** Gives each test a scripted server of its own, and a client of it. */
+/** Gives each test a scripted server of its own, and a client that sends each call alone. */
 abstract class WithServer {
   final ScriptedServer server = startServer();
-  final Client client = Client.builder().servers(server.url()).build();
+  final Client client = Client.builder().servers(server.url()).combine(false).build();
 
   @AfterEach
   void stop() throws IOException {

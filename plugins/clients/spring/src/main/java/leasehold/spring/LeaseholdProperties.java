@@ -17,7 +17,7 @@ import org.springframework.boot.context.properties.ConfigurationProperties;
  * @param proxy URL of an HTTP proxy. The JVM's proxy settings are ignored.
  * @param timeout Limit of a call with its retries, beyond its wait. By default 15 seconds.
  * @param requestHeaders Headers that go with every request, such as a key for a gateway.
- * @param combine Whether concurrent acquires and releases share requests. Off by default.
+ * @param combine Whether concurrent acquires and releases share requests. On by default.
  * @param jobs Settings of ShedLock jobs. NAME.alert-after is the time without a success after which
  *     the job is overdue, such as 26h.
  */

@@ -1,9 +1,11 @@
 package leasehold.spring;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.time.Duration.ofHours;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import com.sun.net.httpserver.Headers;
+import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
@@ -11,8 +13,11 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.logging.Logger;
+import java.util.stream.IntStream;
 import leasehold.Client;
 import leasehold.FakeService;
 import org.junit.jupiter.api.Test;
@@ -89,6 +94,47 @@ class AutoConfigurationTest {
               });
     } finally {
       gateway.stop(0);
+    }
+  }
+
+  @ParameterizedTest
+  @CsvSource({"client-id=me, true", "combine=false, false"})
+  void aBurstIsCombinedUnlessThatIsTurnedOff(String property, boolean isCombined)
+      throws IOException {
+    Set<String> paths = ConcurrentHashMap.newKeySet();
+    HttpServer service = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 256);
+    service.createContext(
+        "/",
+        request -> {
+          paths.add(request.getRequestURI().getPath());
+          forbid(request);
+        });
+    service.start();
+    try {
+      runner
+          .withPropertyValues(
+              "leasehold.servers=http://127.0.0.1:" + service.getAddress().getPort(),
+              "leasehold." + property)
+          .run(
+              context -> {
+                Client client = context.getBean(Client.class);
+                IntStream.range(0, 100)
+                    .mapToObj(n -> client.lock("n" + n).acquireAsync().exceptionally(_ -> null))
+                    .toList()
+                    .forEach(CompletableFuture::join);
+              });
+    } finally {
+      service.stop(0);
+    }
+    assertThat(paths).contains("/v1/acquire-lock");
+    assertThat(paths.contains("/v1/batch")).isEqualTo(isCombined);
+  }
+
+  private static void forbid(HttpExchange request) throws IOException {
+    String problem = "{\"type\":\"urn:leasehold:problem:forbidden\",\"code\":\"forbidden\"}";
+    try (request) {
+      request.sendResponseHeaders(403, 0);
+      request.getResponseBody().write(problem.getBytes(UTF_8));
     }
   }
 
