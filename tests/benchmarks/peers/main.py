@@ -14,7 +14,7 @@ from pathlib import Path
 
 from builds import BUILDS, build_program, remove_unused_builds
 from options import LANGUAGES, ROUND_MIN_S, loads_of, others_of, parse_options
-from rounds import Figures, Load, Program, RoundFailed, run_round
+from rounds import Figures, Load, Program, Round, RoundFailed, figures_of, run_round
 from servers import Server, Servers
 
 # These reach their speed only once they have compiled their code.
@@ -38,7 +38,7 @@ class Contender:
         for program in self.programs:
             program.read("ready")
 
-    def play(self, load: Load, seconds: float) -> Figures:
+    def play(self, load: Load, seconds: float) -> Round:
         try:
             return run_round(self.programs, self.server.pids, load, seconds)
         except RoundFailed as failure:
@@ -105,7 +105,7 @@ def measure(
         # Changing the order cancels a drift of the machine.
         first = number % len(contenders)
         for contender in contenders[first:] + contenders[:first]:
-            results[contender.name].append(contender.play(load, options.seconds))
+            results[contender.name].append(figures_of(contender.play(load, options.seconds)))
     return results
 
 

@@ -77,6 +77,13 @@ class Figures(NamedTuple):
     longest_wait_ms: float
 
 
+class Round(NamedTuple):
+    cycles: list[Cycle]
+    seconds: float
+    client_cpu_s: float
+    server_cpu_s: float
+
+
 class RoundFailed(Exception):
     pass
 
@@ -100,10 +107,11 @@ def check_exclusion(lock: str, cycles: list[Cycle]) -> None:
             raise RoundFailed(f"the lock {lock} had two holders")
 
 
-def figures_of(cycles: list[Cycle], seconds: float, client_s: float, server_s: float) -> Figures:
+def figures_of(played: Round) -> Figures:
+    cycles, seconds, client_s, server_s = played
     inside = [cycle for cycle in cycles if 0 <= cycle.released < seconds * 1e6]
     if not inside:
-        raise RoundFailed("no cycle has ended inside the round")
+        raise RoundFailed("a round was too short for a single cycle")
     durations = sorted(cycle.released - cycle.asked for cycle in inside)
     # A starved waiter gets its lock only after the round, so those waits count too.
     waits = [cycle.granted - cycle.asked for cycle in cycles if cycle.released >= 0]
@@ -163,7 +171,7 @@ class Program:
 
 def run_round(
     programs: list[Program], server_pids: Sequence[int], load: Load, seconds: float
-) -> Figures:
+) -> Round:
     client_pids = [program.process.pid for program in programs]
     begin_ms = round(1000 * (time.time() + LEAD_S))
     for index, program in enumerate(programs):
@@ -180,4 +188,4 @@ def run_round(
             cycles_by_lock.setdefault(lock, []).extend(program.read_cycles())
     for lock, cycles in cycles_by_lock.items():
         check_exclusion(lock, cycles)
-    return figures_of(list(itertools.chain(*cycles_by_lock.values())), seconds, client_s, server_s)
+    return Round(list(itertools.chain(*cycles_by_lock.values())), seconds, client_s, server_s)

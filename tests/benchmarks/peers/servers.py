@@ -47,7 +47,7 @@ class Servers(Clusters):
             node = LocalNode(binary, data, *flags, *arguments, port=free_port(), through=prefix)
             nodes.append(self.exits.enter_context(contextlib.closing(node)))
         urls = [node.wait_until_ready() for node in nodes]
-        print(f"- {side}: {' '.join([*prefix, version_of(binary), *arguments])}")
+        print(f"- {side}: {size} × {' '.join([*prefix, version_of(binary), *arguments])}")
         return Server(",".join(urls), [node.process.pid for node in nodes])
 
     def redis(self) -> Server:

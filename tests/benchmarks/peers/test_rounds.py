@@ -2,7 +2,7 @@
 
 import unittest
 
-from rounds import Cycle, Figures, RoundFailed, check_exclusion, figures_of
+from rounds import Cycle, Figures, Round, RoundFailed, check_exclusion, figures_of
 
 
 def cycle(asked_ms: int, granted_ms: int, releasing_ms: int, released_ms: int) -> Cycle:
@@ -14,7 +14,7 @@ class Rounds(unittest.TestCase):
         before = cycle(-9000, -20, -19, -10)
         inside = [cycle(-5, 1, 1, 5), cycle(10, 20, 20, 40), cycle(2990, 2995, 2995, 2999)]
         starved = cycle(100, 3100, 3100, 3105)
-        figures = figures_of([before, *inside, starved], seconds=3, client_s=3, server_s=6)
+        played = Round([before, *inside, starved], seconds=3, client_cpu_s=3, server_cpu_s=6)
         expected = Figures(
             cycles_per_second=1,
             client_cpu_us=1e6,
@@ -22,7 +22,7 @@ class Rounds(unittest.TestCase):
             p99_ms=30,
             longest_wait_ms=3000,
         )
-        self.assertEqual(figures, expected)
+        self.assertEqual(figures_of(played), expected)
 
     def test_a_grant_may_arrive_during_a_release_but_not_before_it(self) -> None:
         first = cycle(0, 10, 20, 30)

@@ -62,7 +62,7 @@ go_lints() (
 check_peers_benchmark() {
     local folder=tests/benchmarks/peers imports=plugins/clients/conformance:tests/benchmarks/semaphores
     go_lints $folder/go ./ours ./worker || return
-    javac -Xlint:all -Werror -implicit:none -sourcepath plugins/clients/java/src/main/java \
+    javac -J-XX:TieredStopAtLevel=1 -Xlint:all -Werror -implicit:none -sourcepath plugins/clients/java/src/main/java \
         -d "$scratch/peers" $folder/java/{Ours,Workers}.java || return
     tests/node_modules/.bin/eslint --config tests/eslint.config.js $folder/node || return
     tests/node_modules/.bin/tsc -p $folder/node || return
