@@ -23,6 +23,19 @@ struct Jobs<'a> {
     jobs: Block<List<Job<'a>>>,
 }
 
+impl Jobs<'_> {
+    /// A lock in the visitor's scope, as one word of a line in a crontab.
+    fn example_lock(&self) -> String {
+        let name = match self.cx.who.as_ref().ok().and_then(|who| who.scopes.first()) {
+            Some(prefix) if prefix.ends_with('/') => format!("{prefix}nightly"),
+            Some(lock) => lock.clone(),
+            None => "reports/nightly".to_owned(),
+        };
+        // Cron ends a command at a bare `%`. Outside the quotes, a shell drops the backslash too.
+        shell_word(&name).replace('%', r"'\%'")
+    }
+}
+
 #[derive(Template)]
 #[template(path = "jobs/one.html")]
 struct OneJob<'a> {

@@ -31,6 +31,12 @@ impl Confirmation<'_> {
         targets.extend(followers.map(|node| (node.id.to_string(), format!("Node {}", node.id))));
         targets
     }
+
+    /// Whether a new node needs a cluster key to join.
+    fn has_cluster_key(&self) -> bool {
+        let members = self.cluster.access.iter().flat_map(|access| &access.members);
+        members.flat_map(|member| &member.cluster_keys).any(|key| key != "none")
+    }
 }
 
 pub(super) async fn add(cx: &Context<'_>) -> Reply {

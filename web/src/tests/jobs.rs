@@ -1,6 +1,6 @@
 //! What the pages say about a job, for each way in which its runs can go wrong.
 
-use super::fake::{NOW, answer, get, sample, unescape, url, visit};
+use super::fake::{NOW, answer, edited, get, sample, unescape, url, visit};
 use crate::text::shell_word;
 use crate::{Request, Response};
 use leasehold_wire::api::Time;
@@ -105,4 +105,27 @@ fn the_command_that_forgets_fits_the_name() {
     request.headers.push(("host".into(), "locks:80".into()));
     let html = unescape(&visit(request, with_job("ok", &[])).body);
     assert!(html.contains("jobs forget --server http://locks:80 -- '-a/b c'<"), "{html}");
+}
+
+#[test]
+fn a_printed_command_fits_the_scope_and_names_the_credential_and_the_ca() {
+    for (page, scopes, command) in [
+        ("jobs", json!([]), "--resource=reports/nightly "),
+        ("jobs", json!(["team/"]), "--resource=team/nightly "),
+        ("jobs", json!(["5%"]), r"--resource='5'\%'' "),
+        ("jobs?resource=a", json!([]), "jobs forget"),
+    ] {
+        let api = edited(with_job("ok", &[]), "/v1/jobs", |jobs| {
+            if page == "jobs" {
+                jobs["items"] = json!([]);
+            }
+        });
+        let api = edited(api, "/v1/whoami", |caller| caller["scopes"] = scopes.clone());
+        let mut request = get(page);
+        request.headers.push(("x-forwarded-proto".into(), "https".into()));
+        let html = unescape(&visit(request, api).body);
+        for part in [command, "LEASEHOLD_CREDENTIAL", "LEASEHOLD_SERVER_CA"] {
+            assert!(html.contains(part), "no `{part}` in {html}");
+        }
+    }
 }

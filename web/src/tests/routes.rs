@@ -398,3 +398,14 @@ fn no_transfer_is_offered_without_a_leader() {
         assert_eq!(offers, [!leader.is_null(); 2]);
     }
 }
+
+#[test]
+fn a_new_node_gets_the_secrets_if_the_cluster_has_a_key() {
+    for (key, is_needed) in [("cc1066cc", true), ("none", false)] {
+        let api = edited(healthy, "/v1/cluster", |cluster| {
+            let member = json!({"id": 1, "auth": "required", "cluster_keys": [key]});
+            cluster["access"] = json!({"closed": true, "members": [member]});
+        });
+        assert_eq!(visit(get("add-node"), api).body.contains("--secrets-dir"), is_needed);
+    }
+}
