@@ -88,6 +88,16 @@ fn a_form_that_is_sent_twice_creates_one_credential() {
 }
 
 #[test]
+fn an_upload_after_the_end_of_the_session_leads_to_the_sign_in() {
+    let files = Files::new();
+    let server = files.node().start();
+    let form = Tab { cookie: "other=1".to_owned(), ..Tab::open(&server, &files, "upload") };
+    let refused = form.send(&[]);
+    refused.says(401, r#"<a href="sign-in" target="_blank">"#);
+    refused.says(401, "reload it");
+}
+
+#[test]
 fn a_slip_in_a_form_is_named_by_its_label() {
     let files = Files::new();
     let server = files.node().start();

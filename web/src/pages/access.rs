@@ -162,13 +162,18 @@ struct Unsent<'a> {
     cx: &'a Context<'a>,
 }
 
+/// Tells a signed-out visitor how to send the posted form again.
+pub(super) fn unsent(cx: &Context<'_>) -> Reply {
+    cx.page(Unsent { cx })
+}
+
 /// Shows the sign-in form in place of the page that a signed-out visitor has asked for. A visitor
 /// who has posted a form gets its fields back instead, to send them again after signing in.
 pub(super) fn ask_to_sign_in(cx: &Context<'_>) -> Reply {
     let page = if cx.form.is_empty() {
         cx.page(SignIn { cx, next: format!("{}?{}", cx.name, cx.request.query) })?
     } else {
-        cx.page(Unsent { cx })?
+        unsent(cx)?
     };
     let status = cx.who.as_ref().err().map_or(401, |failure| failure.status);
     Ok(Response { status, ..page }.with("www-authenticate", "Bearer"))

@@ -317,11 +317,13 @@ pub(crate) async fn serve(request: &Request, api: &dyn Api) -> Response {
 /// unknown.
 fn error_page(cx: &Context<'_>, failure: Failure) -> Response {
     let failure = cx.failure.get_or_init(|| failure);
-    // The server refuses a policy file that is too large before the form's handler runs. The
-    // visitor should still get the upload form back, with the failed check.
-    let is_bad_file = cx.name == "upload" && failure.code == api::Code::InvalidPolicy;
-    let page =
-        if is_bad_file { policies::upload_page(cx) } else { cx.page(ErrorPage { cx, failure }) };
+    // The server refuses an upload before the form's handler runs, if the file is too large or the
+    // visitor is signed out. The visitor should still get the page that helps in that case.
+    let page = match cx.name {
+        "upload" if failure.code == api::Code::InvalidPolicy => policies::upload_page(cx),
+        "upload" if cx.is_signed_out() => access::unsent(cx),
+        _ => cx.page(ErrorPage { cx, failure }),
+    };
     page.unwrap_or_else(|broken| Response::new(500, "text/plain; charset=utf-8", broken.detail))
 }
 
