@@ -306,6 +306,20 @@ test("rules go from a mistake to enforcement on a phone", async (t) => {
   await assertNothingCut();
 });
 
+test("a laptop shows whole patterns and limits", async (t) => {
+  await node.command("policy", "bind", "long", "--pattern=long/eu-central/salaries/**", "--rule=true");
+  for (const [name, cells] of [
+    ["policies", "#bindings td"],
+    ["cluster", "#bounds td"],
+  ]) {
+    const page = await open(t, node.ui(name), { width: 1280 });
+    const cut = await page.$$eval(cells, (all) =>
+      all.filter((one) => one.scrollWidth > one.clientWidth + 1).map((one) => one.textContent),
+    );
+    assert.deepEqual(cut, []);
+  }
+});
+
 test("a check of rules has renewals only if the binding would", async (t) => {
   await node.command("policy", "bind", "renew", "--pattern=renew/**", "--rule=true", "--on-renew");
   const { resource, token } = await node.acquire("renew/1", "worker");
