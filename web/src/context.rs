@@ -106,6 +106,12 @@ impl Context<'_> {
         self.failure.get()
     }
 
+    /// Whether the action has failed because its object is gone, as it is when a form that removes
+    /// something is sent twice.
+    pub(crate) fn found_it_gone(&self) -> bool {
+        self.failure().is_some_and(|failure| matches!(failure.status, 404 | 410))
+    }
+
     /// Returns the label of a field, and remembers it for [`Self::explain`].
     pub(crate) fn label(&self, name: &str, label: impl Display) -> String {
         self.labels.borrow_mut().insert(name.to_owned(), label.to_string());

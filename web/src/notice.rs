@@ -22,6 +22,7 @@ macro_rules! notices {
 notices! {
     Released "released" "Grant ended.";
     Revoked "revoked" "Lease revoked.";
+    LeaseGone "lease-gone" "The lease has already ended.";
     Deleted "deleted" "Version deleted.";
     Bound "bound" "Binding saved.";
     RolledBack "rolled-back" "Binding rolled back.";
@@ -29,11 +30,13 @@ notices! {
     DomainSet "domain-set" "Settings saved.";
     DomainReset "domain-reset" "The domain has the defaults again.";
     CredentialRevoked "credential-revoked" "Credential revoked.";
+    CredentialGone "credential-gone" "The credential is already gone.";
     ZoneSet "zone-set" "Time zone saved for this browser.";
     SignedOut "signed-out" "Signed out.";
     NodeAdded "added" "The node is a member.";
     NodePromoted "promoted" "Node promoted to voter.";
     NodeRemoved "removed" "Node removed.";
+    NodeGone "node-gone" "The node is already out of the cluster.";
     Transferred "transferred" "Leadership transferred.";
 }
 

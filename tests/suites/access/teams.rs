@@ -165,6 +165,9 @@ fn a_teams_operator_ends_the_empty_leases_of_a_revoked_credential() {
     for listed in reports.list("leases", 100, "") {
         let id = listed["lease_id"].as_str().expect("an id");
         assert_eq!((revoke(&mut pay, id), revoke(&mut reports, id)), (403, 200));
+        let gone = reports.get(&format!("/v1/leases/{id}")).status;
+        assert!(matches!(gone, 404 | 410), "{gone}");
+        assert_eq!(revoke(&mut reports, id), gone);
     }
     assert_eq!(passed(&mut reports, "/v1/leases", lease), 6);
 }

@@ -140,6 +140,9 @@ pub(super) async fn revoke(cx: &Context<'_>) -> Reply {
     if cx.run_if_posted(revoke).await.is_some() {
         return cx.done(link("access"), Notice::CredentialRevoked);
     }
+    if cx.found_it_gone() {
+        return cx.done(link("access"), Notice::CredentialGone);
+    }
     let credential =
         cx.get("/v1/credentials").all::<api::Credential>(CREDENTIALS_MAX).await.and_then(|all| {
             let missing = || Failure::not_found(format!("There is no credential `{id:.64}`."));

@@ -37,6 +37,9 @@ pub(super) async fn revoke(cx: &Context<'_>) -> Reply {
     if cx.run_if_posted(action).await.is_some() {
         return cx.done(link("leases"), Notice::Revoked);
     }
+    if cx.found_it_gone() {
+        return cx.done(link("leases"), Notice::LeaseGone);
+    }
     let lease = cx.get(&path).send().await;
     // With these statuses the id is invalid or the lease is gone. After any other failure, such as
     // a missing leader, the lease may still exist.

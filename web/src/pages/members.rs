@@ -69,6 +69,9 @@ pub(super) async fn remove(cx: &Context<'_>) -> Reply {
             None => cx.done(link("cluster"), Notice::NodeRemoved),
         };
     }
+    if cx.found_it_gone() {
+        return cx.done(link("cluster"), Notice::NodeGone);
+    }
     confirm(cx, format!("Remove node {id}"), Some((id, false))).await
 }
 

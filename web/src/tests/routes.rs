@@ -232,6 +232,20 @@ fn a_removed_node_does_not_redirect_to_itself() {
 }
 
 #[test]
+fn a_removal_that_is_sent_twice_says_that_its_object_is_gone() {
+    let api = |call: &Request| {
+        if call.method == "GET" { healthy(call) } else { problem(404, Code::NotFound) }
+    };
+    for (address, next) in [
+        ("revoke-credential?id=a", "access?done=credential-gone"),
+        ("remove-node?id=2", "cluster?done=node-gone"),
+        ("revoke?lease_id=a", "leases?done=lease-gone"),
+    ] {
+        assert_eq!(visit(form(address, &[("reason", REASON)]), api).header("location"), next);
+    }
+}
+
+#[test]
 fn a_transfer_that_is_sent_twice_moves_the_leadership_once() {
     let led_by = |leader: u64| {
         move |call: &Request| {

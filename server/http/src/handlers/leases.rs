@@ -187,7 +187,12 @@ async fn revoke(
     reason: &str,
     now: bool,
 ) -> Answered {
-    may_operate(app, &request.caller, lease)?;
+    request.caller.may(Permission::Operate)?;
+    if let Err(denied) = may_operate(app, &request.caller, lease) {
+        // A lease that is gone is in no scope. Say that it is gone, as `get` does to any caller.
+        app.node.lease(lease).await?;
+        return Err(denied.into());
+    }
     let operator = request.caller.operator(from_wire::reason(reason)?);
     if !now {
         let problem = "must be `true` to revoke a lease, because its locks pass on at once, while \

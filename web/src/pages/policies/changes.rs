@@ -213,8 +213,7 @@ pub(crate) async fn unbind(cx: &Context<'_>) -> Reply {
     let name = cx.required("name")?;
     let path = binding_path(name);
     let deleted = cx.run_if_posted(change(cx, name, cx.delete(&path), None)).await;
-    // A form that is sent twice finds the binding gone.
-    if deleted.is_some() || cx.failure().is_some_and(|failure| failure.status == 404) {
+    if deleted.is_some() || cx.found_it_gone() {
         return cx.done(link("policies"), Notice::Unbound);
     }
     cx.page(Unbind { cx, binding: cx.get(path).send().await? })
