@@ -64,7 +64,16 @@
   // Going back to the answer to a POST would give the browser's error page, because no page is
   // stored. After this call, the browser fetches the form instead. The fields of an unsent form
   // exist only in that POST, so there a reload must repeat it.
-  if (document.querySelector("form[method=post]:not(#unsent)")) history.replaceState(null, "");
+  if (document.querySelector("form[method=post]:not(#unsent)")) {
+    history.replaceState(null, "");
+    // A reload now gives a fresh form too, so the browser must ask before it drops unsaved text.
+    if (document.body.hasAttribute("data-unsaved")) {
+      addEventListener("beforeunload", (event) => {
+        const isSending = event.timeStamp - sentAt < FETCH_TIMEOUT_MS;
+        if (!isSending) event.preventDefault();
+      });
+    }
+  }
 
   // The rest refreshes the page. The server marks the pages that need no refresh, such as forms.
   if (document.body.hasAttribute("data-static")) return;

@@ -137,6 +137,13 @@ impl Context<'_> {
         self.request.method == "POST"
     }
 
+    /// Whether the page shows a posted form that was not saved. The forms for rules and settings
+    /// also come back without a failure, after a check or a change of the version.
+    pub(crate) fn is_unsaved(&self) -> bool {
+        let has_failed = self.failure().is_some() && self.name != "sign-in";
+        self.is_post() && (has_failed || matches!(self.name, "rules" | "bind"))
+    }
+
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         find(&self.request.headers, name)
     }

@@ -168,6 +168,8 @@ test("an edit keeps odd settings and what was typed, and a concurrent change", a
   await enforce("allow-list", `--set=clients=${JSON.stringify(clients)}`, "--on-failure=open");
   const stored = () => node.get("/v1/bindings/allow-list");
   const page = await open(t, node.ui("bind", { binding: "allow-list" }));
+  let warnings = 0;
+  page.on("dialog", () => warnings++);
   await submit(page, "Save binding", { Principals: "[ops", Reason: "add ops" });
   await shows(page, /“Principals” must be a list.*\[ops/);
 
@@ -187,6 +189,10 @@ test("an edit keeps odd settings and what was typed, and a concurrent change", a
   const { settings, mode, on_failure } = await stored();
   assert.deepEqual(settings, { clients, principals: ["ops", "sre"] });
   assert.deepEqual([mode, on_failure], ["shadow", "open"]);
+
+  assert.equal(warnings, 0, "sending a form loses nothing");
+  await page.reload();
+  assert.equal(warnings, 1);
 
   await page.goto(node.ui("bind", { policy: "allow-list", name: "allow-list", pattern: "**" }));
   await submit(page, "Save binding", { Reason: "the name is taken" });

@@ -185,6 +185,12 @@ fn an_action_needs_a_reason_and_keeps_it_without_a_leader() {
 }
 
 #[test]
+fn only_a_form_that_was_not_saved_warns_before_it_is_left() {
+    let warns = |request| visit(request, healthy).body.contains(" data-unsaved");
+    assert!(warns(form("add-node", &[("id", "four")])) && !warns(get("add-node")));
+}
+
+#[test]
 fn what_was_typed_survives_an_ended_session() {
     let signed_out = |_: &Request| problem(401, Code::Unauthenticated);
     for name in actions() {

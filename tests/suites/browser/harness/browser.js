@@ -58,8 +58,13 @@ export async function newTab(browser, { js = true, dark = false, width = 1440, a
   });
   context.on("weberror", (error) => report(String(error.error().stack)));
   context.on("dialog", (dialog) => {
-    report(`dialog: ${dialog.message()}`);
-    void dialog.dismiss();
+    // A page with unsaved text asks before it is left.
+    if (dialog.type() === "beforeunload") {
+      void dialog.accept();
+    } else {
+      report(`dialog: ${dialog.message()}`);
+      void dialog.dismiss();
+    }
   });
   return { page: await context.newPage(), faults };
 }
