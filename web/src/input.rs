@@ -20,6 +20,8 @@ const TEXT_BYTES_MAX: usize = 256 << 10;
 /// The fields that hold names, and are never trimmed: with a space at its end, a name is that of
 /// another lock.
 const NAMES: [&str; 4] = ["resource", "prefix", "domain", "client_id"];
+/// The fields that a form sends for its own use. Those that start with `was_` are such fields too.
+const INTERNAL: [&str; 6] = ["seen", "once", "content", "leader", "check", "switch"];
 
 /// An uploaded file.
 #[derive(Debug)]
@@ -100,6 +102,14 @@ impl Input {
     /// Whether at least one of these fields is filled in.
     pub(crate) fn has_any(&self, keys: &[&str]) -> bool {
         keys.iter().any(|key| !self.value(key).is_empty())
+    }
+
+    /// The fields of the form that are neither empty nor [`INTERNAL`], with line breaks as they
+    /// were typed. A browser posts each as CR LF.
+    pub(crate) fn filled_in(&self) -> Vec<(&str, String)> {
+        let is_internal = |key: &str| INTERNAL.contains(&key) || key.starts_with("was_");
+        let fields = self.form.iter().filter(|(key, value)| !value.is_empty() && !is_internal(key));
+        fields.map(|(key, value)| (key.as_str(), value.replace("\r\n", "\n"))).collect()
     }
 
     /// The first of the [`NAMES`] that has white space around it. The page points that out, since

@@ -205,6 +205,17 @@ fn what_was_typed_survives_an_ended_session() {
 }
 
 #[test]
+fn an_unsent_form_shows_what_was_typed_and_sends_every_field_again() {
+    let fields = [("rule-1", "a\r\n  && b"), ("rule-2", ""), ("seen", "1"), ("was_share", "2")];
+    let page = visit(form("rules", &fields), |_| problem(401, Code::Unauthenticated));
+    let html = unescape(&page.body);
+    assert!(html.contains("<pre>a\n  && b</pre>") && html.matches("<dt>").count() == 1, "{html}");
+    for (key, value) in fields {
+        assert!(html.contains(&format!(r#"name="{key}" value="{value}""#)), "{key}");
+    }
+}
+
+#[test]
 fn an_odd_name_goes_from_the_list_to_its_release_and_back() {
     for name in ODD_NAMES.into_iter().chain([&*"é".repeat(256)]) {
         let api = |call: &Request| sample(call, name, 0);
