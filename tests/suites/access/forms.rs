@@ -103,7 +103,7 @@ fn a_slip_in_a_form_is_named_by_its_label() {
     let server = files.node().start();
     let form = Tab::open(&server, &files, "create-credential");
     for (typed, words) in [
-        (&[("scopes", ", ,")][..], "“Scope” is <code><bdi>, ,</bdi></code>, which names no prefix"),
+        (&[("scopes", ", ,")][..], "“Scope” has only “, ,”, which names no prefix"),
         (&[("scopes", "+")], "which names no prefix"),
         (&[("days", "0")], "“Expires in days” must be from 1 to 36525, and is 0"),
         (&[("days", "days")], "not <code><bdi>days</bdi></code>"),

@@ -118,7 +118,7 @@ fn scopes<'a>(cx: &'a Context<'_>, key: &str) -> Block<Vec<&'a str>> {
     let scopes: Vec<_> =
         cx.value(key).split(',').map(str::trim).filter(|it| !it.is_empty()).collect();
     if scopes.is_empty() && !typed.is_empty() {
-        let detail = format!("`{key}` is `{typed:.64}`, which names no prefix and no lock.");
+        let detail = format!("`{key}` has only “{typed:.64}”, which names no prefix and no lock.");
         return Err(Failure::invalid(key, detail));
     }
     Ok(scopes)

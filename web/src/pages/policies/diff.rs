@@ -3,7 +3,7 @@
 //! new *revision*.
 
 use super::fields;
-use leasehold_wire::api::{Binding, BindingRevision};
+use leasehold_wire::api::{Binding, BindingRevision, SettingValue};
 use std::collections::BTreeSet;
 use std::iter::once;
 
@@ -39,10 +39,18 @@ pub(super) fn between(old: &BindingRevision, new: &BindingRevision) -> Vec<Diffe
         all.push(compare("Rank", &|of| of.rank.map(|rank| rank.to_string())));
     }
     for key in old.settings.keys().chain(new.settings.keys()).collect::<BTreeSet<_>>() {
-        all.push(compare(key, &|of| of.settings.get(key).map(fields::show)));
+        all.push(compare(key, &|of| of.settings.get(key).map(show_setting)));
     }
     all.retain(|difference| difference.from != difference.to);
     all
+}
+
+/// Writes a list of several texts as JSON. Between rules, a bare comma would look like part of one.
+fn show_setting(value: &SettingValue) -> String {
+    match value {
+        SettingValue::Texts(texts) if texts.len() > 1 => fields::show_as(fields::PHRASES, value),
+        _ => fields::show(value),
+    }
 }
 
 /// Each revision that the binding keeps, newest first, with its differences from the revision
@@ -50,4 +58,15 @@ pub(super) fn between(old: &BindingRevision, new: &BindingRevision) -> Vec<Diffe
 pub(super) fn history(binding: &Binding) -> Vec<(&BindingRevision, Option<Vec<Difference>>)> {
     let revisions = once(&binding.current).chain(&binding.earlier).enumerate();
     revisions.map(|(at, new)| (new, binding.earlier.get(at).map(|old| between(old, new)))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SettingValue, show_setting};
+
+    #[test]
+    fn several_rules_are_told_apart() {
+        let rules = SettingValue::Texts(vec!["a > 1".to_owned(), "b".to_owned()]);
+        assert_eq!(show_setting(&rules), r#"["a > 1","b"]"#);
+    }
 }
