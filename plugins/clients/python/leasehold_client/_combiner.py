@@ -191,11 +191,13 @@ class Combiner(Transport):
         at = boot()
         if len(self._busy) >= COMPANY_MIN:
             self._has_company_until = at + COMPANY_FOR
-        # Headers that are specific to this call, such as its trace context, would be lost in a
-        # batch.
-        is_plain = call.may_combine and call.headers == self._fixed_headers
-        is_combining = self._paused_until <= at < self._has_company_until
-        return is_plain and is_combining and not self._was_found_held(resource)
+        return (
+            self._paused_until <= at < self._has_company_until
+            and call.may_combine
+            # Headers of this call alone, such as its trace context, would be lost in a batch.
+            and call.headers == self._fixed_headers
+            and not self._was_found_held(resource)
+        )
 
     def _follow(self, call: Call, is_release: bool, first: Call) -> Steps[None]:
         """Prepares a call to go alone because `first`, a call for the same lock, is under way.

@@ -11,7 +11,6 @@ seconds.
 
 import contextlib
 import errno
-import itertools
 import os
 import re
 import socket
@@ -27,6 +26,8 @@ from ._steps import Steps, Wait
 # Bounds the memory that a faulty server can make us use. The largest response that this client
 # expects, a batch of 256 refusals, is far smaller.
 ANSWER_MAX = 4 << 20
+# The most digits of a Content-Length.
+DIGITS_MAX = 15
 # Most answers fit into one read, and each read gives up the GIL.
 READ_SIZE = 64 << 10
 # A send that took longer has waited for the GIL, so the response has probably arrived meanwhile. We
@@ -35,14 +36,10 @@ SLOW_SEND = 0.004
 # A renewal's connection may stay open after its timeout, because a late response still helps. This
 # is how often it then asks `keeps_waiting` whether the response is still of use.
 OVERDUE_CHECK_EVERY = 0.5
-STATUS_LINE = re.compile(r"HTTP/1\.([01]) ([0-9]{3})[ \r]")
-# A header's name, and its value without the white space around it.
-HEADER = re.compile(r"\n([^:\n]*):[ \t]*(.*\S|)")
 # The TLS alerts with which a server refuses the client's certificate.
 REFUSING_ALERT = re.compile(r"ALERT_\w*(CERTIFICATE|UNKNOWN_CA)")
 # How different versions of OpenSSL report that the reply to their handshake is not TLS.
 NOT_TLS = re.compile("wrong.version.number|packet.length.too.long|record.layer.failure", re.I)
-LENGTH = re.compile("[0-9]{1,15}")
 CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(?:;|\r\n)")
 
 
@@ -109,17 +106,23 @@ def _parse_head(head: str) -> Response:
     The different values of a repeated header are joined. Otherwise one value could hide a
     conflicting one, such as a second Content-Length.
     """
-    status_line = STATUS_LINE.match(head)
-    if not status_line:
+    status_line, *lines = head.lower().rstrip().split("\r\n")
+    version, _, rest = status_line.partition(" ")
+    status = rest.partition(" ")[0]
+    if version not in ("http/1.1", "http/1.0") or len(status) != 3 or not status.isdecimal():
         raise NetworkError("the answer is not HTTP")
-    pairs = HEADER.findall(head.lower())
-    headers = dict(pairs)
-    if len(headers) < len(pairs):
-        groups = itertools.groupby(sorted(set(pairs)), key=lambda pair: pair[0])
-        headers = {name: ", ".join(value for _, value in group) for name, group in groups}
-    if status_line[1] == "0":
+    headers: dict[str, str] = {}
+    repeated: dict[str, set[str]] = {}
+    for line in lines:
+        name, _, value = line.partition(":")
+        value = value.strip()
+        if headers.setdefault(name, value) != value:
+            repeated.setdefault(name, {headers[name]}).add(value)
+    for name, values in repeated.items():
+        headers[name] = ", ".join(sorted(values))
+    if version == "http/1.0":
         headers.setdefault("connection", "close")
-    return Response(int(status_line[2]), headers)
+    return Response(int(status), headers)
 
 
 class Connection:
@@ -269,7 +272,7 @@ class Connection:
         length = headers.get("content-length")
         if length is None:
             return self._read_to_end()
-        if not LENGTH.fullmatch(length):
+        if not length.isdecimal() or len(length) > DIGITS_MAX:
             raise NetworkError("the answer has no valid Content-Length")
         return self._read_exactly(int(length))
 

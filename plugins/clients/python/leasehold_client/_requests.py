@@ -9,7 +9,7 @@ fencing token. A *problem* is the JSON object with which the service refuses a r
 seconds here, and milliseconds in the fields whose names end in `_ms`.
 """
 
-import base64
+import binascii
 import os
 import re
 import time
@@ -37,6 +37,8 @@ UPGRADE_FOR_JOBS = (
 # A node stores an id of this length without an allocation.
 REQUEST_ID_LENGTH = 23
 DIGITS = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
+# Both read the system's secure randomness. `getrandom`, which only Linux has, keeps the GIL.
+_random_bytes = getattr(os, "getrandom", os.urandom)
 
 
 class ForeignAnswer(Exception):
@@ -163,7 +165,7 @@ def new_request_id() -> str:
     now_ms = int(time.time() * 1000)
     letters = bytes([DIGITS[now_ms // unit % 62] for unit in (62**3, 62**2, 62, 1)])
     while len(letters) < REQUEST_ID_LENGTH:
-        letters += base64.b64encode(os.urandom(24)).translate(None, b"+/")
+        letters += binascii.b2a_base64(_random_bytes(24)).translate(None, b"+/\n")
     return letters[:REQUEST_ID_LENGTH].decode()
 
 

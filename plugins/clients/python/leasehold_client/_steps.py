@@ -9,7 +9,7 @@ asyncio callers. The generator is not told why it was resumed, so it checks its 
 import os
 import select
 import threading
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Container, Generator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -149,7 +149,7 @@ def block(wait: Wait) -> None:
             flag.forget(waker.wake)
 
 
-def poll(waits: Sequence[Wait], deadline: float) -> set[int]:
+def poll(waits: Sequence[Wait], deadline: float) -> Container[int]:
     """Waits until a socket of the waits is ready, or the deadline. Returns the ready descriptors.
 
     It avoids epoll, whose state a forked child would share with its parent.
@@ -160,7 +160,7 @@ def poll(waits: Sequence[Wait], deadline: float) -> set[int]:
     for wait in waits:
         if wait.descriptor is not None:
             poller.register(wait.descriptor, select.POLLOUT if wait.for_writing else select.POLLIN)
-    return {descriptor for descriptor, _ in poller.poll(_time_until(deadline) * 1000)}
+    return dict(poller.poll(_time_until(deadline) * 1000))
 
 
 def _select(waits: Sequence[Wait], timeout: float) -> set[int]:

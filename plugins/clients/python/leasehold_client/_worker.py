@@ -17,7 +17,7 @@ import os
 import socket
 import threading
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from functools import partial
 from operator import attrgetter
 from typing import Any
@@ -55,6 +55,9 @@ class Worker:
         # pair.
         self._pair: tuple[socket.socket, socket.socket] | None = None
         self._is_polling = False
+        # The last round whose `poll` has been sent a byte. Each further byte would only make its
+        # sender give up the GIL.
+        self._interrupted_round = 0
         # Whether the thread is sleeping and has no steps to wait for.
         self._is_parked = False
 
@@ -112,24 +115,27 @@ class Worker:
 
     def _wake(self) -> None:
         self._waker.wake()
-        if self._is_polling and self._pair and os.getpid() == self._pid:
+        this_round = self.rounds
+        needs_byte = self._is_polling and self._interrupted_round != this_round
+        if needs_byte and self._pair and os.getpid() == self._pid:
             # If the buffer is full, the bytes that are in it wake the worker anyway.
             with contextlib.suppress(BlockingIOError):
                 self._pair[1].send(b"!")
+            self._interrupted_round = this_round
 
     def _run(self) -> None:
         # If a signal handler's exception interrupts `start`, the next `start` creates another
         # thread, although the first may be running.
         if not self._running.acquire(blocking=False):
             return
-        ready: set[int] = set()
+        ready: Container[int] = ()
         # Under gevent this thread is a greenlet, which lives on in a forked child. It must stop
         # there, or it would use its parent's connections.
         while os.getpid() == self._pid:
             self._advance_all(ready)
             ready = self._sleep()
 
-    def _advance_all(self, ready: set[int]) -> None:
+    def _advance_all(self, ready: Container[int]) -> None:
         """Runs one round. `ready` has the descriptors of the sockets that are ready."""
         self.rounds += 1
         at = boot()
@@ -165,7 +171,7 @@ class Worker:
             for flag in wait.flags:
                 flag.listen(self._wake)
 
-    def _sleep(self) -> set[int]:
+    def _sleep(self) -> Container[int]:
         """Sleeps until a wait ends or new steps arrive. Returns the descriptors that are ready."""
         deadline = min(map(DEADLINE, self._waiting.values()), default=math.inf)
         on_sockets = [wait for wait in self._waiting.values() if wait.descriptor is not None]
@@ -173,7 +179,7 @@ class Worker:
             self._is_parked = not self._waiting and not self._waker.is_woken()
             self._waker.wait(deadline)
             self._is_parked = False
-            return set()
+            return ()
         assert self._pair is not None
         reader = self._pair[0]
         # We set `_is_polling` before we check the waker, and `_wake` does the reverse. So a

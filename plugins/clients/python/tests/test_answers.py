@@ -24,6 +24,9 @@ from scripted import HOUR, Rule, Scripted, Seen, altered, due_soon, http, proble
         reply(500, "<h1>Oops</h1>"),
         problem(503, "no_leader"),
         lambda _: b"SSH-2.0\r\n\r\n",
+        lambda _: b"HTTP/1.1 2\xb20 OK\r\n\r\n",
+        lambda _: b"HTTP/1.1 200 OK\r\nContent-Length: \xb2\r\n\r\n",
+        lambda _: b"HTTP/1.1 200 OK\r\nContent-Length: " + b"9" * 5000 + b"\r\n\r\n",
         lambda _: b"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n",
     ],
 )

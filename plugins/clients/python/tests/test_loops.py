@@ -160,15 +160,17 @@ def test_a_stalled_or_cancelled_caller_holds_up_no_result_of_the_same_round(
     async def stalled() -> None:
         await worker.run_async(steps())
 
-    async def other() -> str:
+    async def other() -> list[str]:
         worker.run_async(steps()).cancel()
         future = worker.run_async(steps())
         worker.spawn(go_in_one_round())
-        return await asyncio.wait_for(future, TIMEOUT)
+        async with asyncio.timeout(TIMEOUT):
+            # The second result shows that the worker has survived the round.
+            return [await future, await worker.run_async(steps())]
 
     def call_from_another_loop() -> None:
         with ThreadPoolExecutor() as pool:
-            assert pool.submit(asyncio.run, other()).result() == "result"
+            assert pool.submit(asyncio.run, other()).result() == ["result"] * 2
 
     go = Flag()
     worker = client._runtime().process.calls
