@@ -52,12 +52,15 @@ from ._transport import (
     announced_timeout_ms,
 )
 
-# A call has *company*, and may be queued, only if at least this many locks have calls under way.
-# Smaller batches save no CPU time in Python, so waiting for them would only add latency.
+# A call has *company*, and may be queued, if at least this many locks have calls under way. With
+# fewer, a thread's hand-over to the calls thread and back costs more than a batch saves.
 COMPANY_MIN = 16
 # Calls still count as having company for this long afterwards. The calls of a batch all end
 # together, so without this the next `COMPANY_MIN` calls would go alone.
 COMPANY_FOR = 0.1
+# A call also has company if this many calls, counting itself, are queued or about to start on the
+# calls thread. The calls of asyncio tasks run there anyway, so their batch costs no hand-over.
+TOGETHER_MIN = 4
 # Calls gather in the queue while this many requests from it are young.
 YOUNG_MAX = 2
 # An unanswered request stops being young at this age. The value is above the GIL's switch interval
@@ -191,8 +194,10 @@ class Combiner(Transport):
         at = boot()
         if len(self._busy) >= COMPANY_MIN:
             self._has_company_until = at + COMPANY_FOR
+        together = 1 + len(self._queue) + self._process.calls.about_to_start
         return (
-            self._paused_until <= at < self._has_company_until
+            (at < self._has_company_until or together >= TOGETHER_MIN)
+            and at >= self._paused_until
             and call.may_combine
             # Headers of this call alone, such as its trace context, would be lost in a batch.
             and call.headers == self._fixed_headers

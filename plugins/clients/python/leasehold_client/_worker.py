@@ -66,6 +66,11 @@ class Worker:
         """Whether the thread is asleep, and will not wake until it gets new steps."""
         return self._is_parked and not self._waker.is_woken()
 
+    @property
+    def about_to_start(self) -> int:
+        """The number of steps from `spawn` that have not begun."""
+        return len(self._new)
+
     def start(self) -> None:
         with self._mutex:
             if not self._is_started:

@@ -35,7 +35,8 @@ def no_lasting_repeats(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 @pytest.fixture(autouse=True)
 def company_min(monkeypatch: pytest.MonkeyPatch) -> None:
     """Tests script and count single requests, so chance must not put their calls in a batch."""
-    monkeypatch.setattr("leasehold_client._combiner.COMPANY_MIN", 1000)
+    for name in ("COMPANY_MIN", "TOGETHER_MIN"):
+        monkeypatch.setattr(f"leasehold_client._combiner.{name}", 1000)
 
 
 @pytest.fixture

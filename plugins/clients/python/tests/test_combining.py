@@ -23,7 +23,7 @@ from leasehold_client import (
     _transport,
 )
 from leasehold_client._clock import boot
-from leasehold_client._steps import Flag, Steps, Wait
+from leasehold_client._steps import Flag, Steps, Wait, as_steps
 from scripted import HOUR, TIMEOUT, Gate, Json, Rule, Scripted, Seen, altered, http, problem, reply
 
 ALONE = {"status": 307}
@@ -163,6 +163,28 @@ def test_calls_go_alone_until_enough_locks_are_busy(
     assert rig.is_queued("just afterwards")
     rig.transport._has_company_until -= _combiner.COMPANY_FOR
     assert not rig.is_queued("later")
+
+
+@pytest.mark.parametrize(("names", "batches"), [("abc", []), ("abcd", [["a", "b", "c", "d"]])])
+def test_enough_tasks_that_call_together_share_a_batch(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch, names: str, batches: list[list[str]]
+) -> None:
+    def keep_the_calls_thread() -> None:
+        is_kept.set()
+        have_called.wait(TIMEOUT)
+
+    async def main() -> None:
+        calls = [rig.client.lock(name, ttl=HOUR).acquire_async() for name in names]
+        tasks = [asyncio.create_task(call, eager_start=True) for call in calls]
+        have_called.set()
+        await asyncio.gather(*tasks)
+
+    monkeypatch.setattr(_combiner, "COMPANY_MIN", 1000)
+    is_kept, have_called = threading.Event(), threading.Event()
+    rig.client._runtime().process.calls.spawn(as_steps(keep_the_calls_thread))
+    assert is_kept.wait(TIMEOUT)
+    asyncio.run(main())
+    assert rig.batches() == batches
 
 
 def test_single_calls_from_the_queue_count_as_young_too(rig: Rig) -> None:
