@@ -195,14 +195,11 @@ class Combiner(Transport):
         if len(self._busy) >= COMPANY_MIN:
             self._has_company_until = at + COMPANY_FOR
         together = 1 + len(self._queue) + self._process.calls.about_to_start
-        return (
-            (at < self._has_company_until or together >= TOGETHER_MIN)
-            and at >= self._paused_until
-            and call.may_combine
-            # Headers of this call alone, such as its trace context, would be lost in a batch.
-            and call.headers == self._fixed_headers
-            and not self._was_found_held(resource)
-        )
+        has_company = at < self._has_company_until or together >= TOGETHER_MIN
+        # Headers of this call alone, such as its trace context, would be lost in a batch.
+        is_plain = call.may_combine and call.headers == self._fixed_headers
+        is_combining = has_company and at >= self._paused_until
+        return is_plain and is_combining and not self._was_found_held(resource)
 
     def _follow(self, call: Call, is_release: bool, first: Call) -> Steps[None]:
         """Prepares a call to go alone because `first`, a call for the same lock, is under way.
@@ -366,9 +363,7 @@ class Combiner(Transport):
         log.debug("calls go alone for %d s, because a batch has failed: %r", duration, str(why))
         self._paused_until = boot() + duration
 
-    def _deliver(
-        self, queued: QueuedCall, server: Server, exchange: Exchange, result: Json
-    ) -> None:
+    def _deliver(self, queued: QueuedCall, server: Server, batch: Exchange, result: Json) -> None:
         """Turns a result of a batch into the response that the call would have got alone."""
         if result["status"] == CONTINUE_ALONE:
             queued.is_in_doubt = False
@@ -378,9 +373,7 @@ class Combiner(Transport):
         success = "released" if queued.is_release else "grant"
         answer = result.get(success if result["status"] == 200 else "problem")
         response = Response(result["status"], {})
-        own = Exchange(
-            exchange.correlation_id, exchange.credential, exchange.sent, response, answer
-        )
+        own = Exchange(batch.correlation_id, batch.credential, batch.sent, response, answer)
         queued.attempt = MadeAttempt(server, own)
 
     def _read[T](self, server: Server, request: Request[T], exchange: Exchange) -> T:

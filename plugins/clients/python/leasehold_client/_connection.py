@@ -234,9 +234,9 @@ class Connection:
         began = boot()
         self._deadline = began + timeout
         self._answer_size = 0
-        unsent = request
-        while unsent:
-            unsent = unsent[(yield from self._when_ready(self._write, unsent, for_writing=True)) :]
+        while request:
+            count = yield from self._when_ready(self._write, request, for_writing=True)
+            request = request[count:]
         if boot() - began < SLOW_SEND:
             yield Wait(self._deadline, (), self._sock.fileno())
         # Interim answers, such as 103, come before the real one.

@@ -103,14 +103,13 @@ class Entries[G: BaseGuard]:
             found = [entry for entry in entries if entry.runner is runner][-1:]
         if not found and len(self._users) == 1:
             found = entries
-        if len(found) != 1:
-            raise RuntimeError(
-                "this exit matches no entry of this thread or task, so it has released nothing: "
-                "exit only after a successful entry, and use acquire() and release() to pass a "
-                "lock on"
-            )
-        self._open.remove(found[0])
-        return found[0].guard
+        if len(found) == 1:
+            self._open.remove(found[0])
+            return found[0].guard
+        raise RuntimeError(
+            "this exit matches no entry of this thread or task, so it has released nothing: exit "
+            "only after a successful entry, and use acquire() and release() to pass a lock on"
+        )
 
 
 def _is_entering_with(frame: FrameType | None) -> bool:

@@ -11,7 +11,6 @@ import select
 import threading
 from collections.abc import Callable, Container, Generator, Sequence
 from dataclasses import dataclass
-from typing import Any
 
 from ._clock import boot
 from ._errors import Unavailable
@@ -84,12 +83,13 @@ class Waker:
 class Wait:
     """Asks the driver to wait for one of the flags, or for the socket, until the deadline at most.
 
-    A wait has flags or a socket's descriptor, but not both. The deadline is on the clock `boot`.
+    A wait has flags or a socket, but not both. The deadline is in seconds on the clock `boot`.
     """
 
     deadline: float
     flags: tuple[Flag, ...] = ()
-    descriptor: int | None = None
+    #: The socket's descriptor, or -1 without a socket.
+    descriptor: int = -1
     for_writing: bool = False
 
     def is_over(self, at: float) -> bool:
@@ -132,7 +132,7 @@ def run_blocking[T](steps: Steps[T]) -> T:
 
 def block(wait: Wait) -> None:
     """Blocks the calling thread for one wait."""
-    if wait.descriptor is not None:
+    if wait.descriptor >= 0:
         poll([wait], wait.deadline)
         return
     waker = Waker()
@@ -158,8 +158,7 @@ def poll(waits: Sequence[Wait], deadline: float) -> Container[int]:
         return _select(waits, _time_until(deadline))
     poller = select.poll()
     for wait in waits:
-        if wait.descriptor is not None:
-            poller.register(wait.descriptor, select.POLLOUT if wait.for_writing else select.POLLIN)
+        poller.register(wait.descriptor, select.POLLOUT if wait.for_writing else select.POLLIN)
     return dict(poller.poll(_time_until(deadline) * 1000))
 
 
@@ -168,7 +167,7 @@ def _select(waits: Sequence[Wait], timeout: float) -> set[int]:
         timeout = min(timeout, SELECT_GROUP_TIMEOUT)
     ready: set[int] = set()
     for start in range(0, len(waits), SELECT_SOCKETS_MAX):
-        group: Sequence[Any] = waits[start : start + SELECT_SOCKETS_MAX]
+        group = waits[start : start + SELECT_SOCKETS_MAX]
         readers = [wait.descriptor for wait in group if not wait.for_writing]
         writers = [wait.descriptor for wait in group if wait.for_writing]
         # Windows reports a failed connect in the third list.

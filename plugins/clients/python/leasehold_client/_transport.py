@@ -255,14 +255,14 @@ class Transport:
 
     def _replay[T](self, made: MadeAttempt, request: Request[T], call: Call) -> T:
         """Returns or raises a call's outcome from a batch, as if it had been sent singly."""
-        server, outcome = made.server, made.outcome
+        outcome = made.outcome
         if isinstance(outcome, ServerFailure):
             # The calls of a batch share the failure. Each raises a copy, because raising writes a
             # traceback into the exception.
             kind = LastingFailure if isinstance(outcome, LastingFailure) else ServerFailure
             raise kind(str(outcome), outcome.problem) from outcome.__cause__
         try:
-            return self._read(server, request, outcome)
+            return self._read(made.server, request, outcome)
         except (LeaseholdError, ValueError) as error:
             if _shows_no_effect(error):
                 call.is_in_doubt = False
@@ -378,11 +378,10 @@ class Transport:
                 "Accept-Encoding: identity\r\nContent-Type: application/json\r\n"
                 f"Leasehold-Correlation-Id: {correlation_id}\r\n"
                 f"Leasehold-Timeout-Ms: {announced_timeout_ms(body, awaited_for)}\r\n"
+                f"{header_lines(call.headers)}"
             )
             if credential:
                 lines += f"Authorization: Bearer {credential}\r\n"
-            if call.headers:
-                lines += header_lines(call.headers)
             text = ENCODER.encode(body) if body else ""
             data = server.encode(request.method, request.target, lines, text.encode())
             # The validity of a grant counts from `sent`. We read the clock before sending, because

@@ -9,6 +9,7 @@ There is no counter and no mutex, which an exception from a signal handler could
 good. The queue is changed only by single operations on a list, which are atomic.
 """
 
+import contextlib
 from functools import partial
 
 from ._call import Call
@@ -45,10 +46,8 @@ class Turns:
 
     def give_back(self, turn: Flag) -> None:
         """Leaves the queue, and wakes the acquires that now have a turn. It is safe to repeat."""
-        try:
+        with contextlib.suppress(ValueError):
             self._queue.remove(turn)
-        except ValueError:
-            pass
         # We check all acquires that have a turn. If we woke only the last of them, one would be
         # missed when two threads give their turns back at once.
         for other in self._queue[:TURNS_MAX]:

@@ -19,7 +19,6 @@ import threading
 from collections import deque
 from collections.abc import Callable, Container
 from functools import partial
-from operator import attrgetter
 from typing import Any
 
 from ._clock import boot
@@ -29,8 +28,6 @@ from ._steps import Steps, Wait, Waker, poll
 # A round starts at most this many new steps, and then reads the responses that have arrived. If a
 # busy process started all acquires of a burst first, their grants would expire before it read them.
 STARTS_MAX = 256
-
-DEADLINE = attrgetter("deadline")
 
 type Result = tuple[asyncio.Future[Any], Callable[[], None]]
 
@@ -178,8 +175,8 @@ class Worker:
 
     def _sleep(self) -> Container[int]:
         """Sleeps until a wait ends or new steps arrive. Returns the descriptors that are ready."""
-        deadline = min(map(DEADLINE, self._waiting.values()), default=math.inf)
-        on_sockets = [wait for wait in self._waiting.values() if wait.descriptor is not None]
+        deadline = min([wait.deadline for wait in self._waiting.values()], default=math.inf)
+        on_sockets = [wait for wait in self._waiting.values() if wait.descriptor >= 0]
         if not on_sockets:
             self._is_parked = not self._waiting and not self._waker.is_woken()
             self._waker.wait(deadline)
