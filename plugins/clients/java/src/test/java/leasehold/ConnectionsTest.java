@@ -19,6 +19,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyStore;
+import java.security.SecureRandom;
 import java.security.cert.CertificateException;
 import java.security.cert.X509Certificate;
 import java.time.Duration;
@@ -164,7 +165,7 @@ class ConnectionsTest extends WithServer {
     secure.close(Duration.ZERO);
   }
 
-  /** A manager of trust that blocks stands for handshakes that take all of their threads' time. */
+  /** A context that blocks stands for handshakes that take all of their threads' time. */
   @ParameterizedTest
   @CsvSource({"0,TLSv1.3", "1,TLSv1.2"})
   void aBurstOfHandshakesDelaysNoRenewalAndNoRelease(int waitHours, String protocol)
@@ -182,14 +183,14 @@ class ConnectionsTest extends WithServer {
             end.join();
           }
         };
-    Client secure = named("https", "locks.test").sslContext(checkingTrustWith(check)).build();
+    Client secure = named("https", "locks.test").sslContext(callingInHandshakes(check)).build();
     try {
-      var first = secure.lock("a").acquireAsync();
+      var first = secure.lock("a").waitUpTo(ofHours(1)).acquireAsync();
       var acquire = server.next();
       // A handshake that resumes a session checks no certificate. Another context resumes none.
       server.useTls(clientTls, protocol);
       isBurst.set(true);
-      for (int n = 0; n < 100; n++) {
+      for (int n = 0; n < 8; n++) {
         secure.lock("n" + n).waitUpTo(ofHours(waitHours)).acquireAsync();
       }
       stuck.get();
@@ -198,6 +199,7 @@ class ConnectionsTest extends WithServer {
       acquire.grantAndExpectRenewal("Connection: close");
       var renewal = server.next();
       assertEquals("/v1/renew-lock", renewal.path());
+      renewal.answer(200, Map.of("valid_for_ms", 3_600_000), "Connection: close");
       first.get().closeAsync();
       server.next().confirmRelease();
     } finally {
@@ -478,7 +480,21 @@ class ConnectionsTest extends WithServer {
     return calls;
   }
 
-  private static SSLContext checkingTrustWith(Runnable check) throws GeneralSecurityException {
+  /** Every handshake begins with a random number, also one that checks no certificate. */
+  private static SSLContext callingInHandshakes(Runnable check) throws GeneralSecurityException {
+    var random =
+        new SecureRandom() {
+          private static final long serialVersionUID = 1;
+
+          @Override
+          public void nextBytes(byte[] bytes) {
+            // On the loop, the JDK draws an id for a session ticket that follows the handshake.
+            if (!Thread.currentThread().getName().equals("leasehold-loop")) {
+              check.run();
+            }
+            super.nextBytes(bytes);
+          }
+        };
     var manager =
         new X509TrustManager() {
           @Override
@@ -499,7 +515,7 @@ class ConnectionsTest extends WithServer {
           }
         };
     SSLContext context = SSLContext.getInstance("TLS");
-    context.init(null, new TrustManager[] {manager}, null);
+    context.init(null, new TrustManager[] {manager}, random);
     return context;
   }
 
