@@ -45,6 +45,9 @@ final class Combiner {
   /** How long an unanswered request stays young, and so can hold the queued calls back. */
   private static final long LINGER_MS = 3;
 
+  /** A request may always take this many calls, because half of so few would gain nothing. */
+  private static final int OPERATIONS_MIN = 4;
+
   /** The largest batch. A queue of this length is flushed at once, since waiting gains nothing. */
   private static final int OPERATIONS_MAX = 128;
 
@@ -150,8 +153,8 @@ final class Combiner {
   /** Each future completes when its request is no longer young. */
   private final Set<CompletableFuture<Void>> young = new HashSet<>();
 
-  /** The answer to each batch that is in flight. */
-  private final Set<CompletableFuture<?>> openBatches = new HashSet<>();
+  /** The answer to each batch that is in flight, and the number of its calls. */
+  private final Map<CompletableFuture<?>, Integer> openBatches = new HashMap<>();
 
   /** The calls under way by lock, the oldest first, and for each whether it has been queued. */
   private final Map<String, Map<QueuedCall<?>, Boolean>> busy = new HashMap<>();
@@ -230,7 +233,7 @@ final class Combiner {
 
   private void flush() {
     young.removeIf(CompletableFuture::isDone);
-    openBatches.removeIf(CompletableFuture::isDone);
+    openBatches.keySet().removeIf(CompletableFuture::isDone);
     while (!queue.isEmpty() && (young.size() < YOUNG_MAX || queue.size() >= OPERATIONS_MAX)) {
       List<QueuedCall<?>> entries = nextEntries();
       if (entries.isEmpty()) {
@@ -244,14 +247,16 @@ final class Combiner {
   }
 
   /**
-   * The calls for the next request: the whole queue, up to the size of a batch. While the batches
-   * in flight are at their limit, only releases leave the queue.
+   * The calls for the next request: half of those that are queued or in batches, so that client and
+   * node do not wait for each other. While the batches in flight are at their limit, only releases
+   * leave the queue.
    */
   private List<QueuedCall<?>> nextEntries() {
     boolean hasConnection = openBatches.size() < limits.connectionsMax();
+    int calls = openBatches.values().stream().reduce(queue.size(), Integer::sum);
     return queue.stream()
         .takeWhile(entry -> hasConnection || entry.isRelease())
-        .limit(OPERATIONS_MAX)
+        .limit(Math.clamp(Math.ceilDiv(calls, 2), OPERATIONS_MIN, OPERATIONS_MAX))
         .toList();
   }
 
@@ -274,7 +279,7 @@ final class Combiner {
     var request = new Request.Independent(entries.stream().map(QueuedCall::operation).toList());
     var attempt = transport.newAttempt(request, timeoutMs);
     var batch = attempt.start();
-    openBatches.add(batch);
+    openBatches.put(batch, entries.size());
     for (QueuedCall<?> entry : entries) {
       entry.source.onJoinedBatch(batch);
       // The batch has the longest timeout of its calls. A release with a shorter timeout goes alone

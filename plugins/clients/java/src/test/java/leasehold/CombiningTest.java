@@ -167,8 +167,8 @@ class CombiningTest extends WithServer {
   }
 
   @ParameterizedTest
-  @CsvSource({"4,4", "41,41", "130,2 128", "300,128 128", "400,128 128 128"})
-  void aBatchTakesTheWholeQueueAndAFullQueueLeavesAtOnce(int count, String sizes)
+  @CsvSource({"4,4", "41,20 21", "130,65 65", "300,128 128", "400,128 128 128"})
+  void aBatchTakesHalfOfTheCallsAndAFullQueueLeavesAtOnce(int count, String sizes)
       throws Exception {
     askTogether(IntStream.range(0, count).mapToObj(n -> "n" + n).toArray(String[]::new));
     List<Integer> expected = Stream.of(sizes.split(" ")).map(Integer::valueOf).toList();
