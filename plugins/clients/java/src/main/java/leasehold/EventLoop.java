@@ -5,7 +5,6 @@ import java.nio.channels.SelectionKey;
 import java.nio.channels.Selector;
 import java.nio.channels.SocketChannel;
 import java.util.ArrayDeque;
-import java.util.Comparator;
 import java.util.NavigableSet;
 import java.util.Queue;
 import java.util.TreeSet;
@@ -30,7 +29,7 @@ final class EventLoop implements Executor {
   private static final long FAULT_PAUSE_NANOS = 20_000_000;
 
   /** An action that is due later. */
-  final class Timer {
+  final class Timer implements Comparable<Timer> {
     final long dueMs;
     private final long sequence = timersMade++;
     private final Runnable action;
@@ -43,12 +42,15 @@ final class EventLoop implements Executor {
     void cancel() {
       timers.remove(this);
     }
+
+    @Override
+    public int compareTo(Timer other) {
+      int byTime = Long.compare(dueMs, other.dueMs);
+      return byTime != 0 ? byTime : Long.compare(sequence, other.sequence);
+    }
   }
 
-  private final NavigableSet<Timer> timers =
-      new TreeSet<>(
-          Comparator.comparingLong((Timer timer) -> timer.dueMs)
-              .thenComparingLong(timer -> timer.sequence));
+  private final NavigableSet<Timer> timers = new TreeSet<>();
   private final Log log = new Log(this::isCurrent);
   private long timersMade;
 

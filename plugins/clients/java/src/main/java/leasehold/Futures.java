@@ -82,20 +82,17 @@ final class Futures {
             (done, error) -> error == null && futures.stream().allMatch(CompletableFuture::join));
   }
 
-  /** A task that completes the outcome with what the work returns or throws. */
-  static <T> Runnable reporting(Callable<T> work, CompletableFuture<T> outcome) {
-    return () -> {
-      try {
-        outcome.complete(work.call());
-      } catch (Throwable error) {
-        outcome.completeExceptionally(error);
-      }
-    };
-  }
-
   /** Starts a daemon thread that does the work, and puts its result or error into the outcome. */
   static <T> Thread onNewThread(String name, Callable<T> work, CompletableFuture<T> outcome) {
-    Thread thread = Workers.daemons(name).newThread(reporting(work, outcome));
+    Runnable reporting =
+        () -> {
+          try {
+            outcome.complete(work.call());
+          } catch (Throwable error) {
+            outcome.completeExceptionally(error);
+          }
+        };
+    Thread thread = Workers.daemons(name).newThread(reporting);
     thread.start();
     return thread;
   }

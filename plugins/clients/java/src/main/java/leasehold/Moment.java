@@ -25,19 +25,31 @@ record Moment(long steady, long boot, long wall) {
 
   private static final boolean HAS_UPTIME = Files.isReadable(UPTIME);
 
-  /** The last reading. Reading the file is slow, so this is reused within the same millisecond. */
-  private static volatile Moment last = new Moment(Long.MIN_VALUE, 0, 0);
+  /** The file counts in steps of this size, and reading it costs more than sending a request. */
+  private static final long UPTIME_STEP_MS = 10;
+
+  /** The last moment at which the file was read. */
+  private static volatile Moment last = new Moment(steadyMs() - UPTIME_STEP_MS, 0, 0);
 
   static Moment now() {
     Moment known = last;
     long steady = steadyMs();
     long wall = System.currentTimeMillis();
-    if (known.steady == steady && known.wall == wall) {
-      return known;
+    if (known.isJustBefore(steady, wall)) {
+      return new Moment(steady, known.boot == 0 ? 0 : known.boot + steady - known.steady, wall);
     }
     Moment fresh = new Moment(steady, HAS_UPTIME ? bootMs() : 0, wall);
     last = fresh;
     return fresh;
+  }
+
+  /**
+   * Whether the boot clock can be counted on from this moment, without a new reading. A suspend
+   * moves the wall clock too, so the two other clocks must have run alike, apart from rounding.
+   */
+  boolean isJustBefore(long steadyNow, long wallNow) {
+    long passedMs = steadyNow - steady;
+    return passedMs < UPTIME_STEP_MS && Math.abs(wallNow - wall - passedMs) <= 1;
   }
 
   static long steadyMs() {

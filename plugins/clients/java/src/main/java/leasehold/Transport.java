@@ -5,7 +5,7 @@ import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
+import java.util.SequencedSet;
 import java.util.Set;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
@@ -167,7 +167,7 @@ final class Transport implements Service {
   /** Lets a limited number of calls make an attempt, in the order of their arrival. */
   private final class Turns {
     private final int takenMax;
-    private final Set<Retries<?>> queued = new LinkedHashSet<>();
+    private final SequencedSet<Retries<?>> queued = new LinkedHashSet<>();
     private final Set<Retries<?>> taken = new HashSet<>();
 
     Turns(int takenMax) {
@@ -193,24 +193,14 @@ final class Transport implements Service {
       giveBack(call);
     }
 
-    int countTaken() {
-      return taken.size();
-    }
-
     private void admitNext() {
-      pickNext().ifPresent(next -> Futures.within(next.result, next::attempt));
-    }
-
-    private Optional<Retries<?>> pickNext() {
       // An OutOfMemoryError may have kept a call that has ended from giving its turn back.
       taken.removeIf(call -> call.result.isDone());
-      if (queued.isEmpty() || taken.size() == takenMax) {
-        return Optional.empty();
+      if (!queued.isEmpty() && taken.size() < takenMax) {
+        Retries<?> next = queued.removeFirst();
+        taken.add(next);
+        Futures.within(next.result, next::attempt);
       }
-      Retries<?> next = queued.iterator().next();
-      queued.remove(next);
-      taken.add(next);
-      return Optional.of(next);
     }
   }
 
@@ -295,7 +285,7 @@ final class Transport implements Service {
           goAlone();
           return;
         }
-        acquire.omitsWait = lastTurns == turns && turns.countTaken() > WAITING_TURNS_MAX;
+        acquire.omitsWait = lastTurns == turns && turns.taken.size() > WAITING_TURNS_MAX;
         // A request with a wait may get a place in the lock's queue. A retry without the wait would
         // give that place up, so from here on the acquire is a waiter.
         acquire.isWaiter = !acquire.omitsWait;
