@@ -282,7 +282,7 @@ run_full_part() {
             ;;
         long-clients)
             LEASEHOLD_FULL=1 client_suites long- --full
-            suite java-agent "$CLIENT_NEEDS" tests/suites/clients/run agent
+            suite java-agent "$CLIENT_NEEDS, nginx, HAProxy" tests/suites/clients/run agent
             suite node-consumers "$CLIENT_NEEDS" tests/suites/clients/run consumers
             suite long-waits "$CLIENT_NEEDS" with_last_release tests/suites/clients/run long-waits "$LAST_RELEASE"
             suite released-node "$CLIENT_NEEDS" with_last_release conformance_on_released_node
