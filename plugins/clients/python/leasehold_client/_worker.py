@@ -42,6 +42,7 @@ class Worker:
         self._is_started = False
         # Held for ever by the thread that runs the loop, so that a second thread cannot run it too.
         self._running = threading.Lock()
+        self._thread_id: int | None = None
         self._new: deque[Steps[None]] = deque()
         self._urgent: deque[Steps[None]] = deque()
         self._waiting: dict[Steps[None], Wait] = {}
@@ -65,8 +66,11 @@ class Worker:
 
     @property
     def about_to_start(self) -> int:
-        """The number of steps from `spawn` that have not begun."""
-        return len(self._new)
+        """The number of steps from `spawn` that have not begun.
+
+        Other threads get 0. They must not count on those steps, because the worker may be blocked.
+        """
+        return len(self._new) if threading.get_ident() == self._thread_id else 0
 
     def start(self) -> None:
         with self._mutex:
@@ -130,6 +134,7 @@ class Worker:
         # thread, although the first may be running.
         if not self._running.acquire(blocking=False):
             return
+        self._thread_id = threading.get_ident()
         ready: Container[int] = ()
         # Under gevent this thread is a greenlet, which lives on in a forked child. It must stop
         # there, or it would use its parent's connections.
@@ -155,10 +160,7 @@ class Worker:
             self._waker.wake()
         # Waking a loop gives up the GIL, so we do it once, and when the round's work is done.
         while self._results:
-            loop, results = self._results.popitem()
-            # A loop that is closed has no task to wake.
-            with contextlib.suppress(RuntimeError):
-                loop.call_soon_threadsafe(_settle, results)
+            _hand_over(*self._results.popitem())
 
     def _advance(self, steps: Steps[None]) -> None:
         try:
@@ -208,6 +210,17 @@ def start_thread(function: Callable[[], object], name: str | None = None) -> Non
     """
     thread = threading.Thread(target=function, name=name, daemon=True)
     contextvars.Context().run(thread.start)
+
+
+def _hand_over(loop: asyncio.AbstractEventLoop, results: list[Result]) -> None:
+    try:
+        loop.call_soon_threadsafe(_settle, results)
+    except RuntimeError:
+        # A loop that is closed has no task to wake.
+        pass
+    except BaseException:
+        # The loop is the application's code, so the thread must survive it, as in `_advance`.
+        log.exception("cannot wake an asyncio loop")
 
 
 def _settle(results: list[Result]) -> None:

@@ -1,8 +1,13 @@
-"""A burst of new steps does not hold up the steps that are under way."""
+"""Neither a burst of new steps nor a broken asyncio loop holds up the other steps."""
+
+import asyncio
+from queue import SimpleQueue
+from typing import NoReturn
 
 import pytest
-from leasehold_client._steps import Steps, Wait
+from leasehold_client._steps import Steps, Wait, as_steps
 from leasehold_client._worker import Worker
+from scripted import TIMEOUT
 
 
 def test_a_burst_starts_in_parts(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -22,3 +27,33 @@ def test_a_burst_starts_in_parts(monkeypatch: pytest.MonkeyPatch) -> None:
     assert worker._waker.is_woken()
     worker._advance_all(set())
     assert "".join(events) == "abuABUcd"
+
+
+def test_only_the_workers_own_thread_counts_steps_as_about_to_start() -> None:
+    def count() -> None:
+        counts.put(worker.about_to_start)
+
+    counts: SimpleQueue[int] = SimpleQueue()
+    worker = Worker("test")
+    for _ in range(3):
+        worker.spawn(as_steps(count))
+    assert worker.about_to_start == 0
+    worker.start()
+    assert [counts.get(timeout=TIMEOUT) for _ in range(3)] == [2, 1, 0]
+
+
+def test_a_loop_that_cannot_be_woken_harms_no_other_loop(caplog: pytest.LogCaptureFixture) -> None:
+    class BrokenLoop(asyncio.SelectorEventLoop):
+        def call_soon_threadsafe(self, *_: object, **__: object) -> NoReturn:
+            raise OSError("the loop is broken")
+
+    async def begin() -> asyncio.Future[None]:
+        return worker.run_async(as_steps(lambda: None))
+
+    worker = Worker("test")
+    with asyncio.Runner() as healthy, asyncio.Runner(loop_factory=BrokenLoop) as broken:
+        future = healthy.run(begin())
+        broken.run(begin())
+        worker._advance_all(set())
+        healthy.run(asyncio.wait_for(future, TIMEOUT))
+    assert "the loop is broken" in caplog.text
