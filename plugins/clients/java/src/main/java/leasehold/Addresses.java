@@ -12,7 +12,8 @@ import java.util.concurrent.CompletableFuture;
  * Chooses the IP address for a request to one host. Only the event loop uses this class.
  *
  * <p>Neither an outage of the DNS nor one dead address may stop the renewals. So this class
- * remembers the result of the last successful lookup, and which of those addresses have failed.
+ * remembers the result of the last successful lookup, and which of those addresses have failed. It
+ * keeps to one address until that fails or leaves the DNS, because a change costs all connections.
  */
 final class Addresses {
   /** A request looks the name up again if the last lookup is older than this. */
@@ -20,9 +21,6 @@ final class Addresses {
 
   /** A name server that hangs delays a request by no more than this, once an address is known. */
   private static final long LOOKUP_WAIT_MS = 250;
-
-  /** Failed addresses are avoided until this long after the last failure. */
-  private static final long AVOID_FOR_MS = 30_000;
 
   /**
    * The address for one request.
@@ -37,7 +35,7 @@ final class Addresses {
   private final Set<InetAddress> failed = new HashSet<>();
   private List<InetAddress> known = List.of();
   private long foundAtMs = Moment.steadyMs() - FRESH_MS;
-  private long failedAtMs;
+  private InetAddress chosen;
   private Workers.BlockingTask<List<InetAddress>> lookupTask;
   private CompletableFuture<Void> lookup = CompletableFuture.completedFuture(null);
 
@@ -65,10 +63,9 @@ final class Addresses {
     return (known.isEmpty() ? lookup : lookupOrLate).thenApply(done -> choose());
   }
 
-  /** Avoids a failed address for {@link #AVOID_FOR_MS}, or until all addresses have failed. */
+  /** Avoids a failed address until all addresses have failed. */
   void passOver(InetAddress address) {
     failed.add(address);
-    failedAtMs = Moment.steadyMs();
   }
 
   private boolean isFresh() {
@@ -76,11 +73,13 @@ final class Addresses {
   }
 
   private Choice choose() {
-    if (failed.containsAll(known) || Moment.steadyMs() - failedAtMs > AVOID_FOR_MS) {
-      failed.clear();
+    if (chosen == null || failed.contains(chosen) || !known.contains(chosen)) {
+      if (failed.containsAll(known)) {
+        failed.clear();
+      }
+      chosen = known.stream().filter(it -> !failed.contains(it)).findFirst().get();
     }
-    InetAddress address = known.stream().filter(it -> !failed.contains(it)).findFirst().get();
-    return new Choice(new InetSocketAddress(address, endpoint.port()), known.size() > 1);
+    return new Choice(new InetSocketAddress(chosen, endpoint.port()), known.size() > 1);
   }
 
   private List<InetAddress> lookUp() throws UnknownHostException {
@@ -92,7 +91,7 @@ final class Addresses {
     }
   }
 
-  private void onFound(List<InetAddress> found) {
+  void onFound(List<InetAddress> found) {
     known = found;
     failed.retainAll(found);
     foundAtMs = Moment.steadyMs();

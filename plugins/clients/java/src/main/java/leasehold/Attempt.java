@@ -2,6 +2,7 @@ package leasehold;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import java.io.IOException;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Set;
@@ -120,9 +121,12 @@ final class Attempt<T> {
     hasLeft = false;
     Map<String, Object> fields = request.body();
     byte[] body = fields.isEmpty() ? new byte[0] : Json.write(fields).getBytes(UTF_8);
-    boolean isAcquire = request instanceof Request.Acquire;
+    var isAcquire = request instanceof Request.Acquire || request instanceof Request.Independent;
+    boolean hasRelease = request instanceof Request.Independent batch && batch.hasRelease();
     boolean isWait = request.waitMs() > 0;
-    var message = new Message(request.path(), headers(), body, isAcquire, isWait, this::beginSending);
+    var message =
+        new Message(
+            request.path(), headers(), body, isAcquire, hasRelease, isWait, this::beginSending);
     exchange = new Exchange(network, server.route, source.caller(), message);
     if (onOverdue != null) {
       exchange.allowOvertime(limitMs, this::onSilence);
@@ -180,9 +184,8 @@ final class Attempt<T> {
       // The server was marked as failed at the timeout, and may have answered a newer attempt
       // since.
       result.completeExceptionally(describe(error));
-    } else if (exchange.wasStale(error) && !isResent) {
+    } else if (exchange.dropPoolIfStale(error) && !isResent) {
       network.loop().log().debug("retrying on a new connection after " + error);
-      exchange.dropIdleConnections();
       isResent = true;
       if (request instanceof Request.Independent) {
         // Some callers in this batch may have given up since, so the batch is not sent again. The
@@ -200,13 +203,16 @@ final class Attempt<T> {
     try {
       read(response);
     } catch (Json.Malformed malformed) {
-      if (lacksRoute(response.status(), UNLISTED_ROUTE.contains(response.status()))) {
+      int status = response.status();
+      String message = "the answer (HTTP " + status + ") is not from Leasehold";
+      if (lacksRoute(status, UNLISTED_ROUTE.contains(status))) {
         answerWithoutRoute();
-        return;
+      } else if (status == 408 && response.retryAfterMs() == 0) {
+        // A gateway may close an idle connection with this answer, just as a request sets out.
+        onNoResponse(new IOException(message));
+      } else {
+        throw blameServer(AttemptFailure.ofStatus(message, status, response.retryAfterMs()));
       }
-      String message = "the answer (HTTP " + response.status() + ") is not from Leasehold";
-      throw blameServer(
-          AttemptFailure.ofStatus(message, response.status(), response.retryAfterMs()));
     } catch (AttemptFailure failure) {
       throw blameServer(failure);
     }

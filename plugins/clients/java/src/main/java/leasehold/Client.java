@@ -203,6 +203,8 @@ public final class Client implements AutoCloseable {
 
     /**
      * Sets the TLS context, as is needed for a client certificate. It overrides {@link #caFile}.
+     * A key manager of your own must extend {@link javax.net.ssl.X509ExtendedKeyManager} and
+     * implement {@code chooseEngineClientAlias}, or the client presents no certificate.
      */
     public Builder sslContext(SSLContext tls) {
       this.tls = tls;

@@ -276,7 +276,9 @@ final class Combiner {
   /** Sends a batch. It belongs to no caller, so one caller's cancellation cannot end it for all. */
   private CompletableFuture<?> sendBatch(List<QueuedCall<?>> entries) {
     long timeoutMs = entries.stream().mapToLong(QueuedCall::timeoutMs).max().orElseThrow();
-    var request = new Request.Independent(entries.stream().map(QueuedCall::operation).toList());
+    var operations = entries.stream().map(QueuedCall::operation).toList();
+    // The releases are first in the queue, and so in a batch.
+    var request = new Request.Independent(operations, entries.getFirst().isRelease());
     var attempt = transport.newAttempt(request, timeoutMs);
     var batch = attempt.start();
     openBatches.put(batch, entries.size());

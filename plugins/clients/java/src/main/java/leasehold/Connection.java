@@ -48,6 +48,7 @@ final class Connection {
       append(head, network.proxy().headers());
     }
     if (message.body().length > 0) {
+      head.append("Content-Type: application/json\r\n");
       head.append("Content-Length: ").append(message.body().length).append("\r\n");
     }
     return transfer(head, message.body(), new ResponseReader(false));

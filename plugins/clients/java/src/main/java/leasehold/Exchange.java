@@ -87,16 +87,18 @@ final class Exchange {
     onSilence.accept(silence());
   }
 
-  /** Whether the error may only mean that the server had closed an idle connection. */
-  boolean wasStale(Throwable error) {
+  /**
+   * Returns whether the error may only mean that the server had closed an idle connection. If so,
+   * it drops the pool, because the server has probably closed the others too.
+   */
+  boolean dropPoolIfStale(Throwable error) {
     boolean isBroken = error instanceof IOException && !(error instanceof SocketTimeoutException);
     boolean hasWaited = message.isWait() && Moment.steadyMs() - beganMs > STALE_WAIT_MS;
-    return hasReused && isBroken && !hasWaited;
-  }
-
-  /** Follows {@link #wasStale}, because the server has probably closed the others too. */
-  void dropIdleConnections() {
-    pool.drop();
+    boolean wasStale = hasReused && isBroken && !hasWaited;
+    if (wasStale) {
+      pool.drop();
+    }
+    return wasStale;
   }
 
   /** Makes the next request open a new connection, and use another address if the host has one. */
@@ -126,7 +128,8 @@ final class Exchange {
 
   private void open(Connection connection, long setUpMs) {
     Workers workers = network.workers();
-    Executor handshakes = message.isAcquire() ? workers.acquireHandshakes() : workers.immediate();
+    boolean mayQueue = message.isAcquire() && !message.hasRelease();
+    Executor handshakes = mayQueue ? workers.acquireHandshakes() : workers.immediate();
     CompletableFuture<Void> opened = connection.open(pool.address, handshakes);
     network.loop().unlessDone(CompletableFuture.anyOf(opened, response), setUpMs, this::timeOut);
     Futures.step(response, opened, _ -> send(connection));
@@ -153,9 +156,6 @@ final class Exchange {
     headers.putAll(caller.headers());
     headers.putAll(message.headers());
     headers.put("User-Agent", "leasehold-java");
-    if (message.body().length > 0) {
-      headers.put("Content-Type", "application/json");
-    }
     return headers;
   }
 

@@ -303,7 +303,8 @@ sealed interface Request<T> {
    * succeeds or fails by itself. The answer has one result for each operation, or is empty if a
    * gateway or a node has refused the batch.
    */
-  record Independent(List<Map<String, Object>> operations) implements Request<List<Json>> {
+  record Independent(List<Map<String, Object>> operations, boolean hasRelease)
+      implements Request<List<Json>> {
     @Override
     public String path() {
       return BATCH_PATH;

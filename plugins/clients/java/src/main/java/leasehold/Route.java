@@ -20,6 +20,7 @@ final class Route {
    *
    * <p>An acquire reuses only the connections of acquires. Otherwise a burst of them would take
    * all, and a renewal or a release would have to wait for a new connection and its TLS handshake.
+   * Every batch of the combiner counts as an acquire here.
    *
    * <p>After a failure the whole pool is dropped, because its other connections may lead to the
    * same dead node. That includes those in use, which are closed when their requests have ended.

@@ -51,7 +51,7 @@ final class Servers {
   private static final long NEVER = Long.MIN_VALUE;
 
   private static final Message PROBE =
-      new Message("/livez", Map.of(), new byte[0], false, false, () -> true);
+      new Message("/livez", Map.of(), new byte[0], false, false, false, () -> true);
 
   /** A server, and what the client knows of its health. */
   final class Server {
@@ -146,15 +146,18 @@ final class Servers {
         // that callback.
         nextProbe.set(probeMs + quietAfterMs, this::probeIfQuiet);
         CompletableFuture<Response> probe = getLivez();
-        probe.whenComplete((response, error) -> onProbed(error));
+        probe.whenComplete((response, error) -> onProbed(Futures.unwrap(error)));
         askOthersDuring(probe, 0);
       }
     }
 
+    /** Asks again if a pooled connection was closed, because that says nothing about the server. */
     private CompletableFuture<Response> getLivez() {
-      var response = new Exchange(network, route, Caller.NOBODY, PROBE).start(probeMs);
+      var exchange = new Exchange(network, route, Caller.NOBODY, PROBE);
+      var response = exchange.start(probeMs);
       response.thenRun(this::onHeard);
-      return response;
+      return response.exceptionallyCompose(
+          error -> exchange.dropPoolIfStale(error) ? getLivez() : response);
     }
 
     /**

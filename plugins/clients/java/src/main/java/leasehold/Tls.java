@@ -99,12 +99,10 @@ final class Tls {
   }
 
   static boolean isCertificateFailure(Throwable error) {
-    if (!(error instanceof SSLException)) {
-      return false;
-    }
-    return error instanceof SSLPeerUnverifiedException
-        || error.getCause() instanceof CertificateException
-        || REFUSAL.matcher(String.valueOf(error.getMessage())).find();
+    return error instanceof SSLException
+        && (error instanceof SSLPeerUnverifiedException
+            || error.getCause() instanceof CertificateException
+            || REFUSAL.matcher(String.valueOf(error.getMessage())).find());
   }
 
   /**

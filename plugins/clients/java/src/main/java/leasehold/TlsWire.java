@@ -73,7 +73,7 @@ final class TlsWire implements Wire {
 
   @Override
   public boolean isAtRest() {
-    return socket.isAtRest() && !isHandshaking() && !hasEnded();
+    return socket.isAtRest() && !received.hasRemaining() && !isHandshaking() && !hasEnded();
   }
 
   /** Feeds the engine from the socket, until the goal is reached or the connection has ended. */

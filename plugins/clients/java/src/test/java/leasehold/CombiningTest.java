@@ -72,6 +72,24 @@ class CombiningTest extends WithServer {
   }
 
   @Test
+  void aBatchLeavesTheIdleConnectionOfARenewalAlone() throws Exception {
+    ask("held");
+    server.next().grantAndExpectRenewal();
+    Call renewal = server.next();
+    renewal.confirmRenewal();
+    // This read gets the renewal's connection once that is idle, or else leaves one of its own.
+    var leader = locks.leaderAsync("held");
+    Call read = server.next();
+    read.answer(200, Map.of("resource", "held", "holders", List.of()));
+    leader.get();
+
+    askTogether("a", "b");
+    Call batch = expectBatch("a", "b");
+    assertNotSame(renewal.socket(), batch.socket());
+    assertNotSame(read.socket(), batch.socket());
+  }
+
+  @Test
   void aCombinedAcquireKeepsItsHoldTarget() throws Exception {
     together(
         () -> List.of(locks.lock("a").holdTarget(ofSeconds(3)).acquireAsync(), ask("plain")));

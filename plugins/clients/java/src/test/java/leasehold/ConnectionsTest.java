@@ -29,10 +29,13 @@ import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLException;
@@ -205,6 +208,69 @@ class ConnectionsTest extends WithServer {
     } finally {
       secure.close(Duration.ZERO);
       end.complete(null);
+    }
+  }
+
+  @ParameterizedTest
+  @CsvSource({"false,leasehold-handshake", "true,leasehold-worker"})
+  void theHandshakeOfABatchQueuesUnlessItHasARelease(boolean hasRelease, String expected)
+      throws Exception {
+    server.useTls(serverTls, "TLSv1.3");
+    var thread = new AtomicReference<String>();
+    SSLContext tls = callingInHandshakes(() -> thread.set(Thread.currentThread().getName()));
+    Client secure = named("https", "locks.test").sslContext(tls).combine(true).build();
+    var first = secure.lock("a").acquireAsync();
+    server.next().grant(Map.of(), "Connection: close");
+    Guard guard = first.get();
+    // This call is the company that the next two need.
+    secure.lock("b").waitUpTo(ofHours(1)).acquireAsync();
+    server.next();
+    onLoop(
+        secure,
+        () ->
+            List.of(
+                secure.lock("c").acquireAsync(),
+                hasRelease ? guard.closeAsync() : secure.lock("d").acquireAsync()));
+    assertEquals("/v1/batch", server.next().path());
+    assertEquals(expected, thread.get());
+    secure.close(Duration.ZERO);
+  }
+
+  @Test
+  void aConnectionWithAPartOfAFurtherRecordIsNotReused() throws Exception {
+    server.useTls(serverTls, "TLSv1.3");
+    Client secure = named("https", "locks.test").caFile(caFile).build();
+    var guard = secure.lock("a").acquireAsync();
+    var acquire = server.next();
+    Socket plain = server.plainSocketOf(acquire);
+    plain.setTcpNoDelay(true);
+    // The loop cannot read meanwhile, so it gets the grant and a record's first byte together.
+    onLoop(
+        secure,
+        () -> {
+          acquire.grant();
+          plain.getOutputStream().write(23);
+          return null;
+        });
+    guard.get().closeAsync();
+    assertNotEquals(acquire.socket(), server.next().socket());
+    secure.close(Duration.ZERO);
+  }
+
+  @Test
+  void aGateways408OnAReusedConnectionIsNoFailureOfTheServer() throws Exception {
+    try (var other = new ScriptedServer()) {
+      Client locks = Client.builder().servers(server.url(), other.url()).build();
+      var guard = held(locks);
+      guard.closeAsync();
+      var stale = server.next();
+      stale.answer(408, Map.of());
+      var repeat = server.next();
+      assertNotEquals(stale.socket(), repeat.socket());
+      assertFalse(other.hasCall());
+      repeat.answer(408, Map.of());
+      other.next().confirmRelease();
+      locks.close(Duration.ZERO);
     }
   }
 
@@ -478,6 +544,14 @@ class ConnectionsTest extends WithServer {
       guards.get(n).get();
     }
     return calls;
+  }
+
+  private static void onLoop(Client locks, Callable<?> work) throws Exception {
+    var session = Client.class.getDeclaredField("session");
+    session.setAccessible(true);
+    var task = new FutureTask<>(work);
+    ((Session) session.get(locks)).loop.execute(task);
+    task.get();
   }
 
   /** Every handshake begins with a random number, also one that checks no certificate. */

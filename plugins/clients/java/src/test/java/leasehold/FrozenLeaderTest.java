@@ -7,8 +7,11 @@ import static org.junit.jupiter.api.Assertions.assertTimeoutPreemptively;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
+import java.net.Socket;
 import java.time.Duration;
+import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import leasehold.ScriptedServer.Call;
 import org.junit.jupiter.api.AfterEach;
@@ -126,6 +129,29 @@ class FrozenLeaderTest extends WithServer {
       server.nextProbe();
     }
     assertTrue(Moment.steadyMs() - beganMs < 2 * servers.quietAfterMs);
+  }
+
+  @Test
+  void aProbeOnAStaleConnectionDropsTheIdleOnes() throws Exception {
+    var first = locks.leaderAsync("a");
+    Call one = server.next();
+    var other = locks.leaderAsync("a");
+    Call two = server.next();
+    acquire(1);
+    server.next();
+    for (Call read : List.of(one, two)) {
+      read.answer(200, Map.of("resource", "a", "holders", List.of()));
+    }
+    CompletableFuture.allOf(first, other).get();
+    Set<Socket> idle = Set.of(one.socket(), two.socket());
+    Call probe = server.nextProbe();
+    // After a stall of the machine, the first probe has come before a connection was idle.
+    if (!idle.contains(probe.socket())) {
+      probe.answer(200, Map.of());
+      probe = server.nextProbe();
+    }
+    probe.socket().close();
+    assertFalse(idle.contains(server.nextProbe().socket()));
   }
 
   @Test

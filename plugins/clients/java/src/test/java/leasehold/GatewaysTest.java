@@ -157,7 +157,8 @@ class GatewaysTest extends WithServer {
   }
 
   private CompletableFuture<Response> exchange(String path) {
-    var message = new Message(path, Map.of(), "{}".getBytes(UTF_8), false, false, () -> true);
+    byte[] body = "{}".getBytes(UTF_8);
+    var message = new Message(path, Map.of(), body, false, false, false, () -> true);
     return new Exchange(network, route, Caller.NOBODY, message).start(30_000);
   }
 

@@ -163,6 +163,12 @@ final class ScriptedServer implements AutoCloseable {
     hangUps.get(call.socket()).await();
   }
 
+  /** The socket beneath the call's TLS. */
+  Socket plainSocketOf(Call call) {
+    int port = call.socket().getPort();
+    return sockets.stream().filter(it -> it.getPort() == port).findFirst().orElseThrow();
+  }
+
   boolean hasCall() {
     return !calls.isEmpty();
   }
