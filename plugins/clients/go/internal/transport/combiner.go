@@ -43,7 +43,8 @@ const (
 	companyMin = 2
 	// With two young requests, the node works on one while the client prepares the other.
 	youngMax = 2
-	// linger is the longest that a stuck or distant request holds later calls back.
+	// linger is the longest that a stuck or distant request, or a goroutine that waits for the CPU,
+	// holds later calls back.
 	linger = 3 * time.Millisecond
 	// A request takes at most half of the calls that are queued or in batches, so that the node works
 	// on one half while the client works on the other. But it may always take operationsMin, and
@@ -79,10 +80,13 @@ type combiner struct {
 	// lastAnswered is the latest batch that has ended. The queue waits until that batch's callers
 	// have woken, because they are about to make their next calls.
 	lastAnswered *youngRequest
-	// timer flushes the queue when the oldest young request stops being young.
-	timer          *time.Timer
+	// isFlushPlanned makes the queue wait too, for the goroutine that planFlush has started.
 	isFlushPlanned bool
-	openBatches    int
+	// gatherUntil limits those two waits together. It is zero while the queue waits for neither.
+	gatherUntil time.Time
+	// timer flushes the queue when it has waited for as long as it may.
+	timer       *time.Timer
+	openBatches int
 	// callsInBatches counts the operations of the open batches.
 	callsInBatches int
 	// busy has an entry for each lock with a call under way, whether queued or not.
@@ -135,7 +139,11 @@ type queuedCall struct {
 func newCombiner(t *Transport) *combiner {
 	m := &combiner{Transport: t, linger: linger, busy: map[string]busyLock{}}
 	m.lastAnswered = &youngRequest{}
-	m.timer = time.AfterFunc(0, m.flush)
+	m.timer = time.AfterFunc(0, func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.flush()
+	})
 	return m
 }
 
@@ -184,7 +192,7 @@ func (m *combiner) enqueue(ctx context.Context, c *call) *queuedCall {
 		place = m.queuedReleases()
 	}
 	m.queue = slices.Insert(m.queue, place, q)
-	m.planFlush()
+	m.flush()
 	return q
 }
 
@@ -253,28 +261,46 @@ func (m *combiner) queuedReleases() int {
 	return sort.Search(len(m.queue), func(i int) bool { return m.queue[i].call.isAcquire })
 }
 
-// planFlush has the queue flushed soon, on another goroutine. The caller has the mutex.
+// planFlush follows an answer. It has the queue flushed once the callers that the answer wakes have
+// run, so that their next calls share a request. The caller has the mutex.
 func (m *combiner) planFlush() {
-	if len(m.queue) > 0 && !m.isFlushPlanned {
-		m.isFlushPlanned = true
-		go m.flush()
+	if m.gatherUntil.IsZero() {
+		m.gatherUntil = time.Now().Add(m.linger)
 	}
+	// An empty queue waits too, or the first of those callers would send its next call alone.
+	if !m.isFlushPlanned {
+		m.isFlushPlanned = true
+		go m.yieldAndFlush()
+	}
+	// This sets the timer, because among busy goroutines a yield can last far beyond the linger.
+	m.flush()
 }
 
-// flush makes requests from the front of the queue while fewer than youngMax requests are young. A
-// full batch is sent regardless, because waiting would gain nothing.
-func (m *combiner) flush() {
-	// One answer wakes several callers. They run first, so that their next calls share a request.
+func (m *combiner) yieldAndFlush() {
 	runtime.Gosched()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.isFlushPlanned = false
+	m.flush()
+}
+
+// flush makes requests from the front of the queue while fewer than youngMax requests are young,
+// unless the queue waits for the callers of an answer. A full batch is sent regardless, because
+// waiting would gain nothing. The caller has the mutex.
+func (m *combiner) flush() {
 	now := time.Now()
 	isOver := func(r *youngRequest) bool { return r.unanswered == 0 || !now.Before(r.until) }
 	m.young = slices.DeleteFunc(m.young, isOver)
-	for len(m.queue) > 0 && m.lastAnswered.unanswered == 0 {
-		if len(m.young) >= youngMax && len(m.queue) < operationsMax {
-			m.timer.Reset(m.young[0].until.Sub(now))
+	if m.lastAnswered.unanswered == 0 && !m.isFlushPlanned {
+		m.gatherUntil = time.Time{}
+	}
+	for len(m.queue) > 0 {
+		waitUntil := m.gatherUntil
+		if len(m.young) >= youngMax {
+			waitUntil = m.young[0].until
+		}
+		if now.Before(waitUntil) && len(m.queue) < operationsMax {
+			m.timer.Reset(waitUntil.Sub(now))
 			return
 		}
 		// The node works on one half of the calls while the client works on the other. With unequal

@@ -65,6 +65,35 @@ func TestAStuckRequestHoldsCallsBackOnlyForTheLinger(t *testing.T) {
 	r.next("acquire a")
 }
 
+func TestACallWithRoomWaitsForNoOtherGoroutine(t *testing.T) {
+	expect.Equal(t, start(t).transport.LeavesAtOnce(), true)
+}
+
+func TestAStalledGoroutineHoldsCallsBackOnlyForTheLinger(t *testing.T) {
+	for name, stall := range map[string]func(*transport.Transport){
+		"caller": (*transport.Transport).StallCaller,
+		"flush":  (*transport.Transport).StallFlush,
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := start(t)
+			unblock := r.block()
+			r.queued(1, r.release("a"))
+			r.transport.SetLinger(50 * time.Millisecond)
+			stall(r.transport)
+			unblock()
+			r.next("release a")
+		})
+	}
+}
+
+func TestAFullQueueDoesNotWaitForAStalledCaller(t *testing.T) {
+	r := start(t)
+	r.transport.StallCaller()
+	queueReleases(r, 127)
+	r.release("last")
+	expect.Equal(t, len(expect.Receive(t, r.requests).Operations), 64)
+}
+
 // queueReleases fills the queue of a blocked client.
 func queueReleases(r *rig, count int) {
 	r.Helper()

@@ -1,6 +1,11 @@
 package transport
 
-import "time"
+import (
+	"context"
+	"time"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+)
 
 // inspect lets a test read or change the combiner.
 func (t *Transport) inspect(do func(*combiner)) {
@@ -61,6 +66,29 @@ func (t *Transport) EndCompany() { t.inspect(func(m *combiner) { delete(m.busy, 
 // AssumeOpenBatches stands in for batches that are no longer young.
 func (t *Transport) AssumeOpenBatches(count int) {
 	t.inspect(func(m *combiner) { m.openBatches += count })
+}
+
+// StallCaller stands in for a caller of an answered batch that never gets the CPU.
+func (t *Transport) StallCaller() {
+	t.inspect(func(m *combiner) {
+		m.lastAnswered = &youngRequest{unanswered: 1}
+		m.planFlush()
+	})
+}
+
+// StallFlush stands in for a planned flush that never gets the CPU.
+func (t *Transport) StallFlush() {
+	t.inspect(func(m *combiner) {
+		m.isFlushPlanned = true
+		m.planFlush()
+	})
+}
+
+// LeavesAtOnce queues a release, and reports whether it left without another goroutine's help.
+func (t *Transport) LeavesAtOnce() (hasLeft bool) {
+	release := &call{verb: api.Release, body: fixedBody([]byte(`{"resource":"a"}`))}
+	t.inspect(func(m *combiner) { hasLeft = m.enqueue(context.Background(), release).request != nil })
+	return hasLeft
 }
 
 func (t *Transport) PausedUntil() (until time.Time) {
