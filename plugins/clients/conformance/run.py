@@ -36,6 +36,7 @@ ESSENTIAL = (
     "a_grant_that_a_long_wait_has_shortened_is_asked_for_again",
     "silence_loses_it_before_a_rival_gets_it_and_for_good",
     "dropped_answers_make_one_grant_and_no_error",
+    "concurrent_calls_keep_their_jobs_and_outcomes",
 )
 
 
