@@ -137,11 +137,20 @@ pub(crate) fn outages(absences: &[Absence], voters: usize, is_complete: bool) ->
 }
 
 /// Names the `silent` voters in the outage that a leader has ended at `now_ms`. They cannot report
-/// their absences, but may be its cause.
-pub(crate) fn name_silent(outages: &mut [ClusterEvent], silent: &[u64], now_ms: u64) {
+/// their absences, but may be its cause. One that has shut down has left a record of that.
+pub(crate) fn name_silent(
+    outages: &mut [ClusterEvent],
+    silent: &[u64],
+    coverage: &Coverage,
+    now_ms: u64,
+) {
+    let absent = |id: &u64| match coverage.last_of(*id).and_then(|last| last.end) {
+        Some(End::Shutdown) => AbsentNode::new(*id, AbsenceCause::Stop),
+        _ => AbsentNode::new(*id, AbsenceCause::Silence),
+    };
     for outage in outages.iter_mut().filter(|it| now_ms <= it.time_ms.end + OUTAGE_MS_MIN) {
         if let What::Outage { nodes, .. } = &mut outage.what {
-            nodes.extend(silent.iter().map(|id| AbsentNode::new(*id, AbsenceCause::Silence)));
+            nodes.extend(silent.iter().map(absent));
         }
     }
 }

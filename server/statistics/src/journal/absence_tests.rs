@@ -2,6 +2,7 @@
 
 use super::absence::name_silent;
 use super::coverage::Role;
+use super::entry::{Entry, Event, Names};
 use super::testing::Member;
 use super::timeline::What;
 use super::{Filter, Period};
@@ -212,7 +213,23 @@ fn a_silent_voter_is_named_only_in_the_outage_that_has_just_ended() {
         What::Outage { at_least: true, nodes }.during(ms(from)..ms(to))
     };
     let mut outages = [outage(10, 20, &[]), outage(25, 30, &[])];
-    name_silent(&mut outages, &[3], ms(30));
-    let silent = AbsentNode::new(3, AbsenceCause::Silence);
-    assert_eq!(outages, [outage(10, 20, &[]), outage(25, 30, &[silent])]);
+    let stopped = member(2);
+    stopped.recorder.stop(ms(24));
+    name_silent(&mut outages, &[2, 3], &stopped.store.contents().coverage, ms(30));
+    let named = [AbsentNode::new(2, AbsenceCause::Stop), AbsentNode::new(3, AbsenceCause::Silence)];
+    assert_eq!(outages, [outage(10, 20, &[]), outage(25, 30, &named)]);
+
+    let crashed = AbsentNode::new(3, AbsenceCause::Crash);
+    let listed = outage(25, 30, &[named[1], crashed]).to_api().expect("it is listed");
+    assert_eq!(listed.nodes, [crashed]);
+}
+
+#[test]
+fn a_grant_from_the_first_moment_of_an_outage_was_held_in_it() {
+    let is_held = |granted: u64| {
+        let expiry = Entry::new(Event::Expiry, Names::NONE, ms(60));
+        let took_ms = Some(ms(60 - granted));
+        Entry { took_ms, last_outage_at_ms: ms(10), ..expiry }.into_api().held_in_outage
+    };
+    assert_eq!([9, 11, 30].map(is_held), [true, true, false]);
 }

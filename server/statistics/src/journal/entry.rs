@@ -7,6 +7,7 @@
 //!
 //! These types are stored, so a change needs a new `row::FORMAT` and a migration.
 
+use super::timeline::OUTAGE_MS_MIN;
 use leasehold_core::{ClientId, ResourceName};
 use leasehold_util::name_form::{common_name, hash_form};
 use leasehold_wire::api::journal::JournalOperation;
@@ -347,8 +348,10 @@ impl Entry {
             Event::Expiry => {
                 let granted_ms = self.took_ms.map(|held_ms| self.at_ms.saturating_sub(held_ms));
                 listed.held_ms = self.took_ms;
-                listed.held_in_outage =
-                    self.count == 1 && granted_ms.is_some_and(|ms| ms < self.last_outage_at_ms);
+                // A grant can be dated in the first moments of an outage.
+                let outage_ms = self.last_outage_at_ms;
+                let is_held = |granted_ms| outage_ms > 0 && granted_ms < outage_ms + OUTAGE_MS_MIN;
+                listed.held_in_outage = self.count == 1 && granted_ms.is_some_and(is_held);
             }
             Event::Wait | Event::GaveUp { .. } => listed.waited_ms = self.took_ms,
             Event::Refusal { operation, rule, .. } => {

@@ -7,7 +7,7 @@
 //! These types are stored, so a change needs a new `row::FORMAT` and a migration.
 
 use super::entry::Entry;
-use leasehold_wire::api::{AbsentNode, JournalEntry, JournalKind, Time};
+use leasehold_wire::api::{AbsenceCause, AbsentNode, JournalEntry, JournalKind, Time};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -125,7 +125,12 @@ impl ClusterEvent {
             }
             What::Outage { at_least, nodes } => {
                 listed.at_least = *at_least;
-                listed.nodes.extend(nodes);
+                // A node that was silent may have reported its cause to a later leader.
+                let is_explained = |it: &AbsentNode| {
+                    it.cause == AbsenceCause::Silence
+                        && nodes.iter().any(|other| other.node == it.node && other != it)
+                };
+                listed.nodes.extend(nodes.iter().filter(|it| !is_explained(it)));
                 listed.detail = AbsentNode::describe(&listed.nodes);
             }
             _ => {}

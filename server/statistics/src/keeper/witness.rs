@@ -29,7 +29,8 @@ impl Keeper {
                     let is_complete = told == voters.len();
                     let mut outages = absence::outages(&round.absences, voters.len(), is_complete);
                     round.silent_nodes.retain(|id| voters.contains(id));
-                    absence::name_silent(&mut outages, &round.silent_nodes, began_ms);
+                    let coverage = self.shared.store.contents().coverage;
+                    absence::name_silent(&mut outages, &round.silent_nodes, &coverage, began_ms);
                     recorder.record(&outages);
                     break;
                 }
